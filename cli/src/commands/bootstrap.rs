@@ -117,7 +117,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     let seat = Seat::of_this_machine(&declared.specs, args.logical_id.as_deref())?;
     if args.disposable_seed && seat.group.allocation.logical_ids().is_some_and(|it| it.len() == 1) {
         return Err(Failure::usage("--disposable-seed cannot replace the only manager's machine")
-            .remedy("list three LogicalIDs, or keep this machine; nothing was changed"));
+            .remedy("list three LogicalIDs, or omit --disposable-seed; nothing was changed"));
     }
     let is_installed = model::boot::runs_manager(&seat.group.template.flavor.properties);
     if args.instance.is_some() && !is_installed {

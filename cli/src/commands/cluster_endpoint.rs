@@ -75,7 +75,7 @@ pub(crate) async fn renew(client: &Client, name: &str, record: &Record) -> Resul
     }
     let mut chosen = candidates
         .first()
-        .ok_or_else(|| Failure::new("the managers know no address of the control plane yet"))?;
+        .ok_or_else(|| Failure::new("the managers do not know the control plane's address yet"))?;
     for candidate in &candidates {
         if is_listening(&candidate.0).await {
             chosen = candidate;

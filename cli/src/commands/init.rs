@@ -144,12 +144,12 @@ fn spec(
         }
         (_, Flavor::Kubernetes | Flavor::Zookeeper) if provider.refuses_addresses() => {
             return Err(Failure::usage(
-                "this starter needs fixed IP addresses, which this provider's plugin cannot assign",
+                "the example spec for this flavor needs fixed IP addresses, which this provider's plugin cannot assign",
             )
             .remedy("use a provider that can, such as aws, google or openstack"));
         }
         (_, Flavor::Kubernetes) if provider.takes_boot_data() => {
-            return Err(Failure::usage("there is no Kubernetes starter for this provider")
+            return Err(Failure::usage("there is no example Kubernetes spec for this provider")
                 .remedy("run `infrakit cluster init`, which supports more providers"));
         }
         (_, Flavor::Vanilla) if !provider.takes_boot_data() => {
@@ -167,7 +167,7 @@ fn spec(
         }
         _ => {
             return Err(Failure::usage(
-                "this flavor needs boot data, which this provider cannot pass to a machine",
+                "this flavor needs boot data (user data), which this provider cannot pass to a machine",
             )
             .remedy("use --flavor vanilla, or --provider redfish or maas"));
         }

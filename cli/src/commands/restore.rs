@@ -71,7 +71,7 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global) -> Result<u8, Failur
             Some(if held.identity.cluster == cluster {
                 format!(
                     "the data is from the same cluster, up to log entry {} of lineage {}; the backup was \
-                     taken at log entry {} of lineage {}",
+                     taken at log entry {} of lineage {} (each restore or recovery starts a new lineage)",
                     held.last.index, held.identity.lineage, backup.head.last.index, backup.head.lineage
                 )
             } else {

@@ -43,7 +43,7 @@ pub(super) async fn instance(
         Failure::new(format!("cannot find this machine among the instances of plugin `{plugin}`"))
             .cause(why)
             .remedy(
-                "give the machine the tags of the plugin's `namespace`, name it with --instance ID, or pass --outside; \
+                "tag this machine to match the plugin's `namespace` option, select it with --instance ID, or pass --outside; \
                  nothing was changed",
             )
             .exit(report::NOT_FOUND)

@@ -21,7 +21,7 @@ pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Glob
     let Submission { declared, asked, client, cluster } = files.read(global).await?;
     if out.is_set() && cluster.is_some_and(|it| it.changes_hosts) {
         return Err(Failure::usage("a change of Provider.Hosts cannot be saved as a plan")
-            .remedy("apply the file itself"));
+            .remedy("run `infrakit apply FILE` without a saved plan"));
     }
     let mut plan = request::plan(&client, &asked).await.map_err(|it| declared.placed(it))?;
     let groups = &mut plan.groups.get_or_insert_default().planned;

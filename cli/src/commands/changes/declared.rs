@@ -85,7 +85,7 @@ impl Files {
     async fn expand(&self, file: ClusterFile, global: &Global) -> Result<Submission, Failure> {
         if !self.set.name().is_empty() {
             return Err(
-                Failure::usage("a cluster has its own apply set").remedy("leave out --applyset and --prune")
+                Failure::usage("a cluster has its own apply set").remedy("leave out --applyset and --prune; pools that you remove from the file are pruned automatically")
             );
         }
         let client = client_of(&file.name, global).await?;

@@ -56,7 +56,7 @@ pub(crate) async fn run(args: EditArgs, global: &Global) -> Result<u8, Failure> 
     let key = args.target.key()?;
     if is_cluster(&key) {
         return Err(Failure::usage(
-            "a cluster is changed through its file, which restores and later applies depend on",
+            "a cluster is changed through its file, because `cluster restore` and the next `apply` read that file",
         )
         .remedy("edit that file, and run `infrakit apply FILE`"));
     }

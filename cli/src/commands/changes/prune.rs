@@ -69,7 +69,7 @@ pub(super) async fn until_begun(
             return Err(Failure::new(format!("the prune has not begun within {timeout:?}"))
                 .cause(pending.waiting_for)
                 .remedy(
-                    "the managers keep waiting, as `infrakit status` shows; `infrakit delete` does not wait",
+                    "the prune stays pending, as `infrakit status` shows; to delete the objects without waiting, use `infrakit delete`",
                 )
                 .exit(report::DEADLINE));
         }

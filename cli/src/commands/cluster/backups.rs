@@ -32,7 +32,7 @@ pub(super) async fn take_on(manager: &Remote) -> Result<LastBackup, Failure> {
         serde_json::from_str(output.lines().last().unwrap_or_default()).unwrap_or(Err(output));
     result.map_err(|why| {
         Failure::new("the backup failed").cause(why).remedy(
-            "change Backups with `infrakit apply`, or the access key with `infrakit cluster update-credentials`; no earlier backup was removed",
+            "if the storage settings are wrong, change Backups with `infrakit apply`, or the access key with `infrakit cluster update-credentials`; no earlier backup was removed",
         )
     })
 }

@@ -124,7 +124,7 @@ impl Start {
                 return Err(file
                     .invalid("Provider has changed, so the unfinished earlier attempt cannot be found")
                     .remedy(format!(
-                        "first run `infrakit cluster delete` with the earlier value, {}",
+                        "set Provider back to {}, and run `infrakit cluster delete` first",
                         record.properties["Provider"]
                     )));
             }

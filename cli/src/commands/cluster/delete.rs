@@ -203,7 +203,7 @@ async fn check_with_managers(
     if let Some(host) = applied.iter().flat_map(|it| &it.0.cluster.provider.hosts).find(|it| !is_declared(it))
     {
         return Err(file.invalid(format!(
-            "Provider.Hosts lacks the cluster's host {}, which would not be reset",
+            "Provider.Hosts lacks the cluster's host {}, which would not be reset; add the host back to the list",
             host["name"]
         )));
     }

@@ -38,7 +38,7 @@ pub(super) fn program(architecture: Architecture) -> Result<PathBuf, Failure> {
     let name = architecture.as_str();
     manager::find_program(architecture).map_err(|_| {
         Failure::new(format!("the cluster has {name} machines, and this machine has no `infrakit` for {name}"))
-            .remedy(format!("save that program as infrakit-{name} in a directory, and name the directory in INFRAKIT_PROGRAMS_DIR"))
+            .remedy(format!("save the {name} build of `infrakit` as infrakit-{name} in a directory, and set INFRAKIT_PROGRAMS_DIR to that directory"))
     })
 }
 
@@ -117,7 +117,7 @@ impl<'a> Seed<'a> {
                         "the provider no longer lists the first machine, {id}"
                     )));
                 }
-                Ok(None) => "it is not listed yet".to_owned(),
+                Ok(None) => "the provider does not list the machine yet".to_owned(),
                 Ok(Some(it)) => match Self::ready(file, it.instance).await {
                     Ok(seed) => return Ok(seed),
                     Err(why) => why,

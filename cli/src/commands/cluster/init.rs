@@ -67,7 +67,10 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
     if has.firewall && args.from.is_empty() {
         args.from.push(format!("{}/32", own_address(&args.address_service).await?));
     } else if !has.firewall && !args.from.is_empty() {
-        return Err(Failure::usage(format!("--from: InfraKit creates no firewall on `{}`", args.provider)));
+        return Err(Failure::usage(format!(
+            "--from: InfraKit creates no firewall on `{}`; omit --from",
+            args.provider
+        )));
     }
     let text = text(&name, &args, has);
     Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], &Reading::default())?;

@@ -83,7 +83,7 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
         }
         let ids = String::from_iter(others.iter().map(|it| format!(", destroys {}", it.id)));
         let effect = format!(
-            "This makes {} the only voter of cluster `{name}`{ids}, and loses any write that it lacks",
+            "This makes {} the only voter of cluster `{name}`{ids}, and loses any write that was not replicated to the surviving machine",
             survivor.id
         );
         confirm(args.yes, &effect, name).await?;
@@ -125,7 +125,7 @@ fn choose(all: &[(String, Condition)], named: Option<&str>) -> Result<usize, Fai
     working.or_else(|| all.iter().position(|(id, it)| *it == best && is_meant(id))).ok_or_else(|| {
         let lines = all.iter().map(|(id, it)| match it {
             Condition::Unusable(why) => format!("{id}: {why}"),
-            Condition::Voting => format!("{id}: it has the current data; only InfraKit lacks its quorum"),
+            Condition::Voting => format!("{id}: it has the current data; only the InfraKit managers have no quorum"),
             _ => format!("{id}: it has the cluster's data, but no quorum"),
         });
         let what = named.map_or("--survivor is required, to choose the machine whose data is kept".to_owned(), |it| format!("--survivor: `{it}` is not a machine with the latest data"));

@@ -66,7 +66,7 @@ pub(super) async fn try_snapshot(
         };
         return trial.await.map(drop).map_err(|it| {
             Failure::new("a trial restore has failed, so the running control plane was not touched").cause(it.cause).remedy(
-                "choose another backup with --from; if that machine is at fault, switch it off; nothing was changed",
+                "choose another backup with --from; if the control-plane machine that ran the trial is faulty, switch it off; nothing was changed",
             )
         });
     }

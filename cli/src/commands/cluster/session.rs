@@ -218,7 +218,7 @@ pub(super) async fn check_account(
     }
     Err(Failure::new(format!("your cluster `{}` is running, but `{}` does not list it", file.name, file.kind()))
         .cause("the credentials or the location may be those of another account")
-        .remedy("correct them; for a second cluster, use another name, or another XDG_CONFIG_HOME; nothing was changed")
+        .remedy("correct the credentials or Provider.Location; for a second cluster, use another name, or another XDG_CONFIG_HOME; nothing was changed")
         .exit(report::CONFLICT))
 }
 

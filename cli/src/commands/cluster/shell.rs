@@ -59,7 +59,7 @@ pub(crate) async fn ssh(args: SshArgs, global: &Global) -> Result<u8, Failure> {
         (describe(&client, &args.member).await?, diagnosis::reads::objects(&client, "cluster").await?);
     let name = clusters.first().and_then(|it| it.name.strip_prefix("cluster/")).ok_or_else(|| {
         Failure::new(
-            "these managers were not created by `infrakit cluster create`, so they know no SSH login",
+            "these managers were not created by `infrakit cluster create`, so `infrakit ssh` has no SSH user or key for their machines",
         )
         .remedy("write an SSH configuration with `infrakit inventory`")
         .exit(report::NOT_FOUND)

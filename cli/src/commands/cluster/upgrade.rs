@@ -114,7 +114,7 @@ fn check_no_downgrade(managers: &[pb::Node]) -> Result<(), Failure> {
     };
     managers.iter().find(|it| numbers(&it.version) > numbers(VERSION)).map_or(Ok(()), |it| {
         Err(Failure::new(format!("manager `{}` runs {}, and this program is {VERSION}", it.name, it.version))
-            .remedy("run the command with that release or a later one; nothing was changed")
+            .remedy("managers cannot be downgraded; run the command with the manager's release or a later one; nothing was changed")
             .exit(report::REFUSED))
     })
 }

@@ -153,7 +153,7 @@ impl<'a> Sealed<'a> {
             match part {
                 STATE => state.extend_from_slice(&data),
                 SNAPSHOT => size += data.len() as u64,
-                _ => return Err(unusable("a later release has written it")),
+                _ => return Err(unusable("a later release has written it; use that release of `infrakit`")),
             }
         }
         Ok((Backup::decode(state.into()).map_err(|it| unusable(it.to_string()))?, size))

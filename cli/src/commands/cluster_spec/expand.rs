@@ -81,7 +81,7 @@ impl ClusterFile {
                 "a later release of InfraKit has created cluster `{}`",
                 self.name
             ))
-            .remedy("use that release; nothing was changed")
+            .remedy("upgrade `infrakit` on this machine; nothing was changed")
             .exit(report::CONFLICT));
         }
         let directory = temporary_directory()?;
@@ -185,7 +185,7 @@ impl ClusterFile {
         let lost = reference::all_in(before).find(|it| !after.contains(&it.to_string()));
         Ok(lost.map(|it| {
             format!(
-                "{}: the machines do not use the cluster's `{}`, so they may be exposed or cut off",
+                "{}: these properties override the machines' reference to the cluster's resource `{}`, so the machines may be exposed or cut off",
                 self.overrides_of(pool),
                 it.name
             )

@@ -199,7 +199,7 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
     }
     const CLUSTER_PORTS: [u16; 8] = [22, 2377, 2379, 2380, 6443, 7701, 7946, 10_250];
     for port in access.public_ports.iter().filter(|it| CLUSTER_PORTS.contains(it)) {
-        problems.push(format!("Access.PublicPorts: {port} belongs to the cluster itself; use Access.From"));
+        problems.push(format!("Access.PublicPorts: {port} belongs to the cluster itself and cannot be public; use Access.From to allow SSH and API access"));
     }
     if provider.options.contains_key("namespace") {
         problems

@@ -151,7 +151,7 @@ impl ClusterUpdate {
             let hosts = PluginCredentials { files: self.file.plugin.files.clone(), ..Default::default() };
             for missed in hosts.distribute(&self.file, client).await? {
                 report::warn(&format!(
-                    "{missed}; that manager keeps the old hosts until you run `infrakit cluster update-credentials`"
+                    "{missed}; that manager uses the old Provider.Hosts until you run `infrakit cluster update-credentials`"
                 ));
             }
         }

@@ -58,7 +58,7 @@ async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure>
     }
     if group.more_strays > 0 && !group.own_strays.is_empty() {
         report::warn(
-            "the group has more strays than can be listed at once; run the command again after these are \
+            "the group has more strays (instances with its tag that are not members) than can be listed at once; run the command again after these are \
              destroyed",
         );
     }

@@ -96,7 +96,7 @@ pub(super) fn of(
         cluster.pools().find(|it| !it.properties.is_null() || !cluster.provider.properties.is_null())
     {
         report::warn(&format!(
-            "the copy keeps {}; check that they do not put its machines behind your load balancers, or onto your volumes",
+            "the drill's copy of the cluster also uses {}; check that those properties do not put its machines behind your load balancers, or onto your volumes",
             original.overrides_of(pool)
         ));
     }

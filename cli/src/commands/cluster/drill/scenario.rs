@@ -190,7 +190,11 @@ impl<'a> Scenario<'a> {
         let attempt = async |it: &mut Self| {
             let all = it.account.machines().await?.into_iter();
             let all = Vec::from_iter(all.filter(|it| it.name() == group).map(|it| it.instance));
-            if all.len() == size { Ok(all) } else { Err(Failure::new(format!("it lists {}", all.len()))) }
+            if all.len() == size {
+                Ok(all)
+            } else {
+                Err(Failure::new(format!("the provider lists {} machines", all.len())))
+            }
         };
         self.until(&format!("the provider lists {size} machines of {group}"), attempt).await
     }

@@ -66,7 +66,7 @@ impl DnsmasqArgs {
         };
         self.address_dhcp.map(IpAddr::from).or_else(|| towards(self.start?)).ok_or_else(|| {
             Failure::usage("cannot tell at which address the machines reach this host")
-                .remedy("set --addressHTTP")
+                .remedy("set --addressHTTP to this host's address on the machines' network")
         })
     }
 
