@@ -95,7 +95,7 @@ impl Api {
         let mut attempts = 1;
         loop {
             let late =
-                |_| Err(Error::new(Class::Unavailable, "the search for AWS credentials has timed out"));
+                |_| Err(Error::new(Class::Unavailable, "timed out while loading AWS credentials; check the plugin's credentials and its access to AWS"));
             let session =
                 timeout_at(until - REQUEST_TIME / 4, self.sessions.current()).await.unwrap_or_else(late)?;
             let permit = limiter.acquire(operation, last_start).await?;

@@ -293,7 +293,7 @@ impl Shared {
         let name = self.definition.name_in(&requests.create);
         match all.iter().find(|it| name == Some(self.definition.service.unique_name(it))) {
             Some(other) => Err(Error::internal(format!(
-                "{} exists already; choose another name, or set Updating.MaxSurge to 0 and Updating.MaxUnavailable to 1",
+                "{} exists already; choose another name, or, to have a rollout delete the old resource first, set Updating.MaxSurge to 0 and Updating.MaxUnavailable to 1",
                 other.id
             ))),
             None => Ok(None),

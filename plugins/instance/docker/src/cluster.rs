@@ -93,7 +93,7 @@ impl Blueprint for ClusterBlueprint {
             layout.machines.insert(pool.name.clone(), Machines { properties, flavor });
         }
         layout.warnings.push(
-            "root on a machine can become root on this host; run only workloads that you trust".to_owned(),
+            "the cluster's machines are containers whose root user can become root on this host; run only workloads that you trust".to_owned(),
         );
         Ok(layout)
     }

@@ -44,7 +44,7 @@ impl Blueprint for ClusterBlueprint {
 
     fn plugin(&self, _: &str, cluster: &Cluster) -> Result<PluginSettings, Error> {
         if cluster.provider.options.contains_key("token") {
-            let what = "every viewer of the cluster could read the token";
+            let what = "every viewer of the cluster's spec could read a token in this field";
             return Err(wrong("Provider.Options.token", what, "set the variable HCLOUD_TOKEN instead"));
         }
         let others = resources::subtypes().map(|it| format!("hetzner/{it}"));

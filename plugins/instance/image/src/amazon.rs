@@ -72,7 +72,7 @@ impl Ec2 {
             ("DiskContainer.UserBucket.S3Key", upload.key.as_str()),
         ];
         xml::text(&self.call("ImportSnapshot", &fields).await?, "importTaskId")
-            .ok_or_else(|| Error::unsure("the reply to ImportSnapshot names no task"))
+            .ok_or_else(|| Error::unsure("EC2's reply to ImportSnapshot has no import task ID"))
     }
 
     async fn task(&self, id: &str) -> Result<Task, Error> {

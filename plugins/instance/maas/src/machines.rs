@@ -309,7 +309,7 @@ impl Provider for Machines {
         match (change, self.user_data.get(token(machine))) {
             (Power::Stop, _) => self.switch(machine, "power_off", "stop_mode", "soft").await,
             (_, None) if is_ephemeral(machine) => Err(Error::internal(format!(
-                "`{id}` runs from memory, and would start without its boot data, which this plugin process does not have; replace the member"
+                "`{id}` is an ephemeral (in-memory) deployment and would start without its boot data, which only the plugin process that deployed it has; replace the member"
             ))),
             (Power::Start, data) => {
                 self.switch(machine, "power_on", "user_data", &data.unwrap_or_default()).await

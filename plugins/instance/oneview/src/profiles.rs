@@ -198,7 +198,7 @@ impl Profiles {
             Error::exhausted(
                 Shortage::Capacity,
                 None,
-                "no server that fits the template is unassigned and powered off",
+                "no server is free; a free server fits the server profile template, has no profile, and is powered off",
             )
         };
         let start = order.pick(free.len());

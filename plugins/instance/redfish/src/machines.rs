@@ -111,7 +111,7 @@ impl Machines {
             Err(error) => Phase::Unknown(error.message.clone()),
             Ok(_) if !claim.is_reset => Phase::Starting,
             Ok("On") if claim.needs_boot_data && self.netboot.has_rebooted(token(&claim.tags))? => Phase::Failed(
-                "it rebooted by itself, and runs without its boot data; set Healing.Start to boot such members again".into(),
+                "the machine rebooted by itself, and runs without its boot data; set Healing.Start to boot such members again".into(),
             ),
             // A machine that has power but has not fetched its boot data does not run the member's image.
             Ok("On") if self.netboot.fetched(token(&claim.tags))? => Phase::Running,

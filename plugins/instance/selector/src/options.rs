@@ -141,7 +141,7 @@ fn check(own: &str, choices: &[Choice], wrong: &mut Vec<String>) {
         }
     }
     if !choices.is_empty() && choices.iter().all(|it| it.weight == 0) {
-        wrong.push("every plugin is closed or has weight 0; at least one must accept new instances".into());
+        wrong.push("every plugin is closed or has weight 0; remove a plugin from the option `closed`, or raise a weight, so that one accepts new instances".into());
     }
 }
 

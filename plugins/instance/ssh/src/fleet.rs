@@ -157,12 +157,12 @@ impl Fleet {
         if let Some((outage, limit)) = self.hosts[at].outage().zip(abandon_after) {
             let record = self.next_record(at, Some(claim.in_phase(ClaimPhase::Abandoned)));
             if outage >= limit && self.announce(at, &record).await {
-                tracing::warn!(instance = %id, "abandoned the member of an unreachable host, which is reset when it returns");
+                tracing::warn!(instance = %id, "the host is unreachable, so its member counts as destroyed; the host will be reset when it is reachable again");
                 return Ok(true);
             }
             let limit = Millis(limit.as_millis() as u64);
             return Err(Error::unsure(format!(
-                "{}. Its member is abandoned after {limit} without a connection (the option `abandon-after`)",
+                "{}. After {limit} without a connection, the host's member counts as destroyed (the option `abandon-after`)",
                 self.unsure(at)
             )));
         }

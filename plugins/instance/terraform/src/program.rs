@@ -162,7 +162,7 @@ impl Terraform {
         if let Err(error) =
             std::fs::write(self.directory.join(PID), child.id().unwrap_or_default().to_string())
         {
-            tracing::warn!(%error, "{PID} cannot be written, so this run has no timeout");
+            tracing::warn!(%error, "cannot write {PID} in the Terraform directory, so this Terraform run has no timeout");
         }
         let ended = tokio::select! {
             ended = child.wait() => ended,

@@ -202,7 +202,7 @@ impl Ec2 {
         if searches && let Some(found) = earlier {
             return found
                 .map_err(Error::unsure)?
-                .ok_or_else(|| Error::internal("EC2 lists no instance for an interrupted request"));
+                .ok_or_else(|| Error::internal("an earlier launch request was interrupted, and EC2 lists no instance that it created"));
         }
 
         let offering_names: Vec<String> = offerings.iter().map(Offering::name).collect();
@@ -271,7 +271,7 @@ impl Ec2 {
             Err(it) if it.code == "InvalidIPAddress.InUse" => {
                 let waiting = || {
                     Error::internal(format!(
-                        "{}; if its previous instance is shutting down, the address will be free soon",
+                        "{}; if the member's previous instance is still shutting down, the address will be free soon",
                         it.error
                     ))
                 };
@@ -328,7 +328,7 @@ impl Ec2 {
         match self.find_by_token(kind, token).await {
             Ok(Some(instance)) => Ok(instance),
             Ok(None) if has_had_time => Err(Error::internal(
-                "an earlier request with this idempotency token left no instance, so the managers will send a new one",
+                "an earlier launch request with this idempotency token left no instance; the managers will send a new request",
             )),
             Ok(None) => Err(Error::unsure(
                 "EC2 knows an earlier request with this idempotency token, but lists no instance for it yet",

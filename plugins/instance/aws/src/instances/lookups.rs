@@ -146,7 +146,7 @@ impl Ec2 {
         {
             problems.push(problem(
                 &format!("Tags.{key}"),
-                "the plugin's namespace gives this tag another value",
+                "the plugin's option `namespace` sets this tag to a different value",
                 "remove the tag",
             ));
         }

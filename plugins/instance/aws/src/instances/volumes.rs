@@ -127,7 +127,7 @@ impl Ec2 {
             let result = self.account.api.call_until("ec2:ModifyInstanceAttribute", &input, until).await;
             result.map_err(|mut it| {
                 it.error.message = format!(
-                    "{id} would be deleted with the instance unless it is detached: {}",
+                    "the volume {id} would be deleted with the instance, because clearing its DeleteOnTermination failed; detach the volume, or fix the cause: {}",
                     it.error.message
                 );
                 it.error
@@ -150,7 +150,7 @@ impl Ec2 {
         let attached: Vec<(String, String)> =
             spec.attachments.iter().map(|it| it.id.clone()).zip(free).collect();
         if attached.len() < spec.attachments.len() {
-            return Err(Error::invalid("there are more attachments than free device names; remove some"));
+            return Err(Error::invalid("there are more attachments than free device names (/dev/sdf to /dev/sdz); remove some attachments"));
         }
         let mut volumes: Vec<Volume> = Vec::new();
         for (name, device) in launch.volumes.iter().chain(&attached) {
@@ -190,7 +190,7 @@ impl Ec2 {
             ))),
             1 => Ok(found.remove(0)),
             count => Err(Error::internal(format!(
-                "the attachment `{name}` matches {count} volumes; exactly one must have the plugin's namespace tags, and that ID or the tag {VOLUME_NAME_TAG}={name}"
+                "the attachment `{name}` matches {count} volumes; exactly one EBS volume must have that ID or the tag {VOLUME_NAME_TAG}={name}, and also the tags of the plugin's option `namespace`"
             ))),
         }
     }

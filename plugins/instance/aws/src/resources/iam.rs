@@ -121,7 +121,7 @@ impl Service for Roles {
         let profiles = account.api.call("iam:ListInstanceProfilesForRole", role.clone()).await?;
         if let Some(profile) = items(&profiles["InstanceProfiles"]).first() {
             return Err(Error::internal(format!(
-                "{id} is in the instance profile {}; destroy that first",
+                "cannot delete the role {id}, because it is in the instance profile {}; destroy the instance profile first",
                 text(&profile["InstanceProfileName"])
             ))
             .into());

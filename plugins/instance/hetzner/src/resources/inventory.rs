@@ -121,7 +121,7 @@ impl Inventory {
     pub(super) async fn relabel(&self, id: &InstanceId, from: &Tags, to: &Tags) -> Result<Value, Error> {
         let turn = self.turns.turn(id.as_str(), cloud::current_deadline()).await;
         let _turn =
-            turn.ok_or_else(|| Error::internal(format!("another change of `{id}` has not finished")))?;
+            turn.ok_or_else(|| Error::internal(format!("cannot update the tags of `{id}` yet, because an earlier update has not finished")))?;
         let mut resource = self.get(id).await?.ok_or_else(|| self.missing(id))?;
         let (mut kept, removed) = (texts(&resource["labels"]), LABELS.encode(from)?);
         kept.retain(|key, _| !removed.contains_key(key));

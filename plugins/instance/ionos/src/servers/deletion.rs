@@ -26,7 +26,7 @@ fn own_volume(server: &Value) -> Result<Option<&Value>, Error> {
     match (found.next(), found.next()) {
         (volume, None) => Ok(volume),
         _ => Err(Error::internal(format!(
-            "several volumes of `{}` have the name of its boot volume; rename those that must be kept",
+            "cannot delete the server `{}`, because several volumes have the name of its boot volume; rename those that must be kept",
             text(&server["id"])
         ))),
     }

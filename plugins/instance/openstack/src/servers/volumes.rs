@@ -19,7 +19,7 @@ pub(super) async fn keep_foreign(nova: &Nova, path: &str, server: &Value) -> Res
             .json(&json!({"volumeAttachment": {"volumeId": id, "delete_on_termination": false}}));
         nova.send_as(UPDATE_MICROVERSION, request).await.map_err(|mut error| {
             error.message = format!(
-                "the volume {id} would be deleted with the server unless it is detached: {}",
+                "the volume {id} would be deleted with the server, because clearing its delete_on_termination failed; detach the volume, or fix the cause: {}",
                 error.message
             );
             error

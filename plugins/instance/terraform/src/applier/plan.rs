@@ -35,7 +35,7 @@ impl Applier {
         }
         if let Some((address, action)) = log.planned.iter().find(|(address, action)| !may(address, action)) {
             let why = format!(
-                "the plan would {action} {address}, a change that no member requires; review this drift \
+                "the plan would {action} {address}, a change that InfraKit did not request; review this drift \
                  with `terraform plan` in {}, then apply it or correct the configuration",
                 self.directory.path().display()
             );
