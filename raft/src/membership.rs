@@ -168,7 +168,7 @@ impl Replica {
             Ok(Ok(Role::Leader { term } | Role::Other { term, .. })) => {
                 Err(Error::Unavailable(format!("another leader was elected in term {term}")))
             }
-            Ok(Err(_)) => Err(Error::Fatal("it shut down during the leadership transfer".into())),
+            Ok(Err(_)) => Err(Error::Fatal("this manager shut down during the leadership transfer".into())),
             Err(_) => Err(Error::Unavailable(format!("manager {node} did not take over in time"))),
         }
     }

@@ -136,7 +136,7 @@ impl<W: World> Controller<W> for GcController {
             } else {
                 Progress::Stalled
             };
-            items.push(progress.of(format!("machine {}", machine.id), "has no node"));
+            items.push(progress.of(format!("machine {}", machine.id), "has no node in the orchestrator"));
         }
 
         let unlisted =

@@ -97,7 +97,7 @@ impl<C: Commits> ImageWatch<C> {
             )
         });
         if let Some(why) = warning.as_ref().filter(|_| warning != watch.warning) {
-            tracing::warn!(group = %id, why, "the image watch starts no rollout");
+            tracing::warn!(group = %id, why, "cannot roll out a new boot image automatically");
         }
         watch.warning = warning;
     }
@@ -118,7 +118,7 @@ impl<C: Commits> ImageWatch<C> {
         }
         let Some(found) = BootImage::of(&spec).and_then(|it| it.digest) else {
             return Ok(Some(format!(
-                "plugin `{}` is not running, or reports no digest",
+                "plugin `{}` is not running, or reports no digest for the boot image",
                 spec.template.instance.plugin
             )));
         };

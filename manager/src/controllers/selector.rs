@@ -69,7 +69,7 @@ impl KeySelector {
             }
             match spec_template::render(template, &context)?.trim() {
                 "" | spec_template::NO_VALUE => {
-                    Err("the key selector has no value for this instance".to_owned())
+                    Err("the key selector has no value for this instance; check that the tag or field in its template exists".to_owned())
                 }
                 key if key.len() > spi::LONGEST_ID || key.contains(char::is_control) => {
                     Err("the key selector's value is too long or has control characters".to_owned())

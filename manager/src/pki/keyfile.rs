@@ -67,7 +67,7 @@ pub fn lock(dir: &Path, unlock: Option<&Secret>) -> io::Result<String> {
     if let Err(error) = std::fs::remove_file(dir.join(BACKUP_KEY))
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, "cannot remove {BACKUP_KEY} from the data directory");
+        tracing::warn!(%error, "cannot remove {BACKUP_KEY} from the data directory; delete the file manually, because it decrypts the cluster's backups without the unlock key");
     }
     Ok(format!("{UNLOCK}{}", data_encoding::BASE32_NOPAD.encode(unlocking.expose())))
 }

@@ -21,7 +21,7 @@ impl Plugins {
         let Some(settings) = BootService::of(&template.flavor.properties)? else { return Ok(None) };
         if self.state().level < 4 {
             return Err(Error::invalid(
-                "BootService needs 0.5.0 on every manager; `infrakit manager ls` shows their versions",
+                "BootService needs infrakit 0.5.0 on every manager; `infrakit manager ls` shows their versions",
             ));
         }
         let program = settings.architecture.map(programs::find).transpose();

@@ -29,7 +29,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             error(Code::Conflict, "`infrakit describe` shows the group's state; nothing was changed")
         }
         Refusal::NotAStray { .. } => {
-            error(Code::Conflict, "`infrakit describe` lists the strays; nothing was changed")
+            error(Code::Conflict, "`infrakit describe` lists the strays (instances that have the group's tag but are not members); nothing was changed")
         }
         Refusal::NotAMember { .. } => {
             error(Code::Conflict, "`infrakit describe` lists the members; nothing was changed")

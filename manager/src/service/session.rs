@@ -18,7 +18,7 @@ const DEFAULT_LIFETIME: Millis = Millis::seconds(24 * 3600);
 const TICKET_LIFETIME: Millis = Millis::seconds(120);
 
 fn caller<T>(request: &Request<T>) -> Result<&Principal, Error> {
-    request.extensions().get().ok_or_else(|| Error::new(Code::Forbidden, "only users have sessions"))
+    request.extensions().get().ok_or_else(|| Error::new(Code::Forbidden, "dashboard sessions are available only to logged-in users"))
 }
 
 /// The caller's token, if it is a session.
@@ -38,7 +38,7 @@ impl Sessions for Service {
         // Such a link would outlive the logout.
         if session_of(&state, caller).is_some() || caller.login.is_none() && caller.role != Role::Admin {
             let error = Error::new(Code::Forbidden, "these credentials cannot create a login link");
-            return Err(error.remedy("run `infrakit ui`").into());
+            return Err(error.remedy("log in with `infrakit login`, then run `infrakit ui`").into());
         }
         let (role, mut lifetime) = checked(request.get_ref(), caller)?;
         if let Some(until) = caller.login.as_ref().and_then(|it| it.until) {

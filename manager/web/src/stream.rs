@@ -136,7 +136,7 @@ impl Source {
                         return Item::Failure(status.into());
                     }
                     if !std::mem::replace(&mut self.is_interrupted, true) {
-                        let error = Error::new(Code::Unavailable, "the stream is interrupted");
+                        let error = Error::new(Code::Unavailable, "the stream is interrupted; reconnecting");
                         return Item::Unavailable(error.cause(status.message()));
                     }
                     sleep(RECONNECT_INTERVAL).await;

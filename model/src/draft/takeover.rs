@@ -25,7 +25,7 @@ impl<'a> Reader<'a> {
             if text.contains('/') { text.to_owned() } else { format!("{}/{text}", key.kind.as_str()) };
         let why = match objects::key(&whole) {
             Ok(it) if it.kind != key.kind => "a rename cannot change the kind".to_owned(),
-            Ok(it) if it == *key => "this is the current name".to_owned(),
+            Ok(it) if it == *key => "the former name is the same as the current name".to_owned(),
             Ok(it) => return Some(it),
             Err(why) => why,
         };

@@ -107,8 +107,8 @@ impl Ingress {
         ]]);
         if options.get("MatchByLabels").flag() == Some(true) {
             options.get("MatchByLabels").warn(
-                "the service label docker.swarm.lb is not read",
-                "publish the port, or add it to Routes",
+                "this option has no effect: the service label docker.swarm.lb is not read",
+                "publish the Swarm service's port, or add the port to Routes",
             );
         }
         let mut claims = BTreeSet::new();

@@ -39,7 +39,7 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
     let read = pb::Command::decode(&encoded.0[..])?;
     if read.format > FORMAT {
         return Err(Corrupt(format!(
-            "the log contains a command in format {}, but this version supports formats up to {FORMAT}; \
+            "the Raft log contains a command in format {}, but this version supports formats up to {FORMAT}; \
              upgrade infrakit",
             read.format
         )));
@@ -49,7 +49,7 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
         by: Actor(read.by),
         at: Timestamp(read.at),
         change: from_change(read.change.ok_or_else(|| {
-            Corrupt("the log contains a change that this version does not support; upgrade infrakit".into())
+            Corrupt("the Raft log contains a change that this version does not support; upgrade infrakit".into())
         })?)?,
     })
 }

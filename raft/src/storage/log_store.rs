@@ -250,7 +250,7 @@ fn sync_for_all(
 fn note(db: &Db, unwritten: &Unwritten) {
     // The disk fails: the next sync says so to those who wait for it.
     if let Err(error) = unwritten.write(db).and_then(|()| db.note()) {
-        tracing::warn!(%error, "the position of the last sync could not be recorded");
+        tracing::warn!(%error, "cannot record how much of the Raft log is synced to disk; check this manager's disk");
     }
 }
 
@@ -290,7 +290,7 @@ fn serve(waiters: Vec<Waiter>, synced: io::Result<()>, durable: &LastIndex) {
 }
 
 fn gone() -> io::Error {
-    io::Error::other("the thread that syncs the log has stopped")
+    io::Error::other("the thread that syncs the Raft log to disk has stopped")
 }
 
 impl RaftLogReader<Types> for LogStore {

@@ -38,7 +38,7 @@ async fn newer_than_backup(client: &Client, status: &pb::ClusterStatus) -> Vec<F
         &list,
         |group, token| !known.contains(group) && is_from_before_recovery(token, status),
         "the recovered cluster does not have",
-        "apply the current specs, which adopts them; if no spec has them, check at the provider whether they are still needed",
+        "apply the current specs to adopt these instances; if no spec declares their group, check at the provider whether they are still needed",
     );
     findings.extend(list.errors.iter().map(|(plugin, why)| unchecked(&format!("{plugin}: {why}"))));
     findings

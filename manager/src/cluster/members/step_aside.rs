@@ -21,7 +21,7 @@ impl Members {
         if next.is_some_and(|at| Instant::now() < at) || self.replica.published().state.voters().count() < 2 {
             return;
         }
-        tracing::warn!(%group, "the health of this manager's own machine is unknown, so another manager should lead");
+        tracing::warn!(%group, "the health of this manager's own machine is unknown; transferring leadership to another manager");
         // A successful transfer cancels this task.
         *next = Some(Instant::now() + MIN_INTERVAL);
         if let Err(error) = self.transfer_leadership(None).await {

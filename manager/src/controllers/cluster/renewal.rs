@@ -132,7 +132,7 @@ impl Renewal {
             }));
         }
         (self.failures.0 >= REPORT_AFTER_FAILURES).then(|| Problem {
-            message: format!("MaxAge cannot start to renew group `{}`: {}", group.spec.id, self.failures.1),
+            message: format!("cannot start replacing the machines of group `{}` that are older than MaxAge: {}", group.spec.id, self.failures.1),
             next: "infrakit doctor".to_owned(),
         })
     }
@@ -153,7 +153,7 @@ impl Renewal {
             };
             return Some(Problem {
                 message: format!(
-                    "MaxAge replaces no machines, because the renewal of group `{id}` has stopped: {why}{advice}"
+                    "machines older than MaxAge are not being replaced, because the rollout of group `{id}` has stopped: {why}{advice}"
                 ),
                 next: format!("infrakit rollout {verb} {id}"),
             });
@@ -187,7 +187,7 @@ impl Renewal {
         let id = &late.state.spec.id;
         Some(Problem {
             message: format!(
-                "group `{id}` has exceeded MaxAge by more than a week; a renewal needs ready machines, and no other rollout"
+                "group `{id}` has exceeded MaxAge by more than a week; its machines are replaced only when they and the control plane are ready, the group is not paused, its update window is open and no other rollout is running"
             ),
             next: "infrakit status".to_owned(),
         })

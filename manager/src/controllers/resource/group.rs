@@ -90,7 +90,7 @@ fn unmarked(mut group: GroupSpec) -> Result<GroupSpec, String> {
         let (json, placeholders) = plain(part.properties.as_json())?;
         if plain(&json)?.1 != placeholders {
             return Err(
-                "a referenced value looks like a reference, which needs release 0.5.0 on all managers"
+                "a value inserted by a reference itself looks like a reference, which needs release 0.5.0 on all managers"
                     .to_owned(),
             );
         }

@@ -146,8 +146,8 @@ impl<'a> Importer<'a> {
                         Code::Conflict,
                         &name,
                         &instance,
-                        format!("it already has the instance `{}`", current.id),
-                        "import the instance under another name",
+                        format!("the resource already has the instance `{}`", current.id),
+                        "import the instance under another resource name",
                     ));
                 }
                 self.check(&name, &group, &instance).await?;
@@ -233,7 +233,7 @@ impl<'a> Importer<'a> {
         {
             return conflict(
                 "another cluster has created it".to_owned(),
-                "release it there, and remove its tag infrakit.owner",
+                "release the instance in that cluster with `infrakit delete --orphan`, and remove its tag infrakit.owner",
             );
         }
         if let Some(status) = listed.state.as_ref().filter(|it| it.status != RunStatus::Running) {

@@ -97,7 +97,7 @@ impl Service {
             let pending = status.iter().flat_map(|it| &it.items).filter(|it| it.awaits_consent);
             let mut warnings = Vec::from_iter(pending.clone().map(|it| {
                 format!(
-                    "with --allow-data-loss, an earlier change destroys the data of {}",
+                    "an earlier change is still waiting for --allow-data-loss; passing that flag destroys the data of {}",
                     self.world.redact(&it.name)
                 )
             }));

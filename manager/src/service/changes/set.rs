@@ -34,7 +34,7 @@ impl ChangeSet {
         let request = request.into();
         if request.prune && request.apply_set.is_empty() {
             return Err(Error::new(Code::Invalid, "the request prunes, but names no apply set")
-                .remedy("name the apply set; nothing was changed"));
+                .remedy("name the apply set (the set of specs that were applied together) to prune; nothing was changed"));
         }
         super::objects::check_size(&request.objects)?;
         Ok(Self {

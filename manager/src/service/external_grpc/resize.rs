@@ -118,7 +118,7 @@ fn needs_removal(state: &State, group: &NodeGroup, member: &InstanceRef) -> Resu
     if roster.slot_of(member).and_then(|it| roster.get(it)).is_some_and(|it| it.incoming.is_some()) {
         return Err(Error::new(
             Code::Conflict,
-            format!("the slot of `{}` is getting a new member", member.id),
+            format!("instance `{}` is being replaced", member.id),
         )
         .remedy("try again when the replacement is complete; nothing was changed"));
     }
