@@ -110,7 +110,12 @@ impl LocalSocket {
         // The database is locked, so the process that left the socket is gone.
         let _ = std::fs::remove_file(&path);
         let listener = UnixListener::bind(&path).map_err(|error| {
-            Error::new(format!("cannot listen on {}", path.display()), error, "choose a shorter --data-dir")
+            // A path that is too long for a socket is invalid input.
+            let remedy = match error.kind() {
+                std::io::ErrorKind::InvalidInput => "choose a shorter --data-dir",
+                _ => "check that --data-dir is writable, has free space, and is on a file system that supports sockets",
+            };
+            Error::new(format!("cannot listen on {}", path.display()), error, remedy)
         })?;
         let addresses = here(network);
         for address in &addresses {
