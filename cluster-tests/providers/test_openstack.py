@@ -1,6 +1,7 @@
 import json
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import schemas
@@ -8,7 +9,7 @@ from cloud import Refusal
 from front import route
 from fronts.openstack import IMAGE, OpenStack, id_of
 from lab import until
-from plugin import FAST_LISTINGS, Plugin
+from plugin import FAST_LISTINGS, Plugin, PluginError
 from test_contract import failure
 from test_slow import succeeds
 
@@ -87,6 +88,26 @@ def test_an_accepted_server_is_returned_although_nova_answers_no_lookup(front, p
 
     front.server_with, front.cloud.faults.lag = unavailable, 3600
     assert [plugin.provision()] == [id_of(it) for it in front.cloud.own()]
+
+
+def test_a_burst_leaves_no_creation_unanswered_if_nova_has_one_slow_worker(front, plugin):
+    add = front.cloud.add
+
+    def slowly(*args):
+        time.sleep(2)  # The front holds its lock, so other requests wait.
+        return add(*args)
+
+    def provision(token):
+        try:
+            return plugin.provision(token)
+        except PluginError as error:
+            assert error.error_class != "Unsure", error
+            return None
+
+    front.cloud.add = slowly
+    with ThreadPoolExecutor(8) as pool:
+        created = set(pool.map(provision, [f"token-{it}" for it in range(8)])) - {None}
+    assert created and created == {id_of(it) for it in front.cloud.own()}
 
 
 def test_a_server_is_not_deleted_until_its_attached_volume_can_be_kept(front, plugin):

@@ -57,6 +57,11 @@ impl RateLimiter {
         }
     }
 
+    /// Allows only `calls` at a time.
+    pub fn with_concurrency(self, calls: usize) -> Self {
+        Self { in_flight: Semaphore::new(calls), ..self }
+    }
+
     fn pace(&self) -> MutexGuard<'_, Option<Pace>> {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -27,6 +27,9 @@ use crate::properties::{self, ServerProperties};
 const CONSOLE_LINES: u32 = 5000;
 /// Nova asks several other services before it accepts a server, so that request is not sent with less time left.
 const CREATION_TIME: Duration = Duration::from_secs(6);
+/// A Nova with few workers queues its requests. One that times out there may still create a server, whereas one that waits in the
+/// plugin is safe to repeat.
+const MAX_CONCURRENT_CREATIONS: usize = 2;
 /// A deletion hangs if the server's host fails. Nova completes it without the host when the request is repeated.
 const DELETE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -55,7 +58,7 @@ impl Servers {
         Self {
             nova,
             lookups: Lookups::default(),
-            creations: RateLimiter::new(1.0),
+            creations: RateLimiter::new(1.0).with_concurrency(MAX_CONCURRENT_CREATIONS),
             deletions: Memo::new(10 * DELETE_INTERVAL),
         }
     }
