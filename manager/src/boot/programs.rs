@@ -19,7 +19,10 @@ pub fn find(architecture: Architecture) -> Result<PathBuf, String> {
         // This still works after a package upgrade has replaced the file.
         Ok("/proc/self/exe".into())
     } else {
-        Err(format!("the manager has no program for {name} (the `infrakit` binary that new machines download); copy one to {} on every manager", path.display()))
+        Err(format!(
+            "the manager has no program for {name} (the `infrakit` binary that new machines download); copy one to {} on every manager",
+            path.display()
+        ))
     }
 }
 

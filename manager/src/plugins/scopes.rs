@@ -228,7 +228,9 @@ impl Plugins {
 fn change((name, value): (String, String), scopes: &[Scope]) -> Result<Change, Error> {
     let refused = |why: &str| Error::internal(format!("the flavor may not store the secret `{name}`: {why}"));
     if !scopes.iter().any(|it| it.owns(&name)) {
-        return Err(refused("the name is outside its scopes (the name prefixes that the flavor declared for its secrets); this is a bug in the plugin"));
+        return Err(refused(
+            "the name is outside its scopes (the name prefixes that the flavor declared for its secrets); this is a bug in the plugin",
+        ));
     }
     if value.is_empty() || value.len() > LARGEST || value.contains('\0') {
         return Err(refused(&format!("a value must have 1 to {LARGEST} bytes, and no NUL byte")));

@@ -28,9 +28,10 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::NotActedOn { .. } => {
             error(Code::Conflict, "`infrakit describe` shows the group's state; nothing was changed")
         }
-        Refusal::NotAStray { .. } => {
-            error(Code::Conflict, "`infrakit describe` lists the strays (instances that have the group's tag but are not members); nothing was changed")
-        }
+        Refusal::NotAStray { .. } => error(
+            Code::Conflict,
+            "`infrakit describe` lists the strays (instances that have the group's tag but are not members); nothing was changed",
+        ),
         Refusal::NotAMember { .. } => {
             error(Code::Conflict, "`infrakit describe` lists the members; nothing was changed")
         }

@@ -317,7 +317,10 @@ impl Service {
                 r#type: "ImageWatchStopped".to_owned(),
                 status: "True".to_owned(),
                 reason: "ImageNotRolledOut".to_owned(),
-                message: format!("A new boot image cannot be rolled out automatically: {}", self.world.redact(why)),
+                message: format!(
+                    "A new boot image cannot be rolled out automatically: {}",
+                    self.world.redact(why)
+                ),
                 ..Default::default()
             });
         }

@@ -18,7 +18,9 @@ const DEFAULT_LIFETIME: Millis = Millis::seconds(24 * 3600);
 const TICKET_LIFETIME: Millis = Millis::seconds(120);
 
 fn caller<T>(request: &Request<T>) -> Result<&Principal, Error> {
-    request.extensions().get().ok_or_else(|| Error::new(Code::Forbidden, "dashboard sessions are available only to logged-in users"))
+    request.extensions().get().ok_or_else(|| {
+        Error::new(Code::Forbidden, "dashboard sessions are available only to logged-in users")
+    })
 }
 
 /// The caller's token, if it is a session.

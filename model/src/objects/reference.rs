@@ -121,7 +121,10 @@ pub(super) fn check(root: &Field<'_>, own: &ObjectKey, relations: &mut Relations
                     "write @depend('NAME/ID')@, or use Tags/KEY or Properties/PATH in place of ID",
                 ),
                 Some((Some(target), name)) if target.key == *own => {
-                    field.wrong("the reference names its own object", format!("remove the object's name, so that the reference starts with `{name}/`"));
+                    field.wrong(
+                        "the reference names its own object",
+                        format!("remove the object's name, so that the reference starts with `{name}/`"),
+                    );
                 }
                 Some((Some(target), _)) => drop(relations.uses.insert(target)),
                 Some((None, name)) if relations.provides.contains(&name) => {}

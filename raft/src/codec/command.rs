@@ -49,7 +49,9 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
         by: Actor(read.by),
         at: Timestamp(read.at),
         change: from_change(read.change.ok_or_else(|| {
-            Corrupt("the Raft log contains a change that this version does not support; upgrade infrakit".into())
+            Corrupt(
+                "the Raft log contains a change that this version does not support; upgrade infrakit".into(),
+            )
         })?)?,
     })
 }

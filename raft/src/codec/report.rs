@@ -179,7 +179,10 @@ fn fact(fact: &Fact) -> pb::Fact {
 fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
     use pb::fact::Fact as Wire;
     let unknown = || {
-        Corrupt("the Raft log contains a report on a group that this version does not support; upgrade infrakit".into())
+        Corrupt(
+            "the Raft log contains a report on a group that this version does not support; upgrade infrakit"
+                .into(),
+        )
     };
     Ok(match read.fact.ok_or_else(unknown)? {
         Wire::Outcome(it) => from_outcome(it)?,

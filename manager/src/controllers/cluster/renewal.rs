@@ -132,7 +132,10 @@ impl Renewal {
             }));
         }
         (self.failures.0 >= REPORT_AFTER_FAILURES).then(|| Problem {
-            message: format!("cannot start replacing the machines of group `{}` that are older than MaxAge: {}", group.spec.id, self.failures.1),
+            message: format!(
+                "cannot start replacing the machines of group `{}` that are older than MaxAge: {}",
+                group.spec.id, self.failures.1
+            ),
             next: "infrakit doctor".to_owned(),
         })
     }

@@ -86,7 +86,10 @@ impl Service {
         }
         let mut observed = Observed { bounds: state.bounds(published.index, id), ..Observed::default() };
         let (Role::Leader { term }, Some(cluster)) = (*self.role.borrow(), &state.cluster) else {
-            return Err(Error::new(Code::Unavailable, "this manager cannot list instances yet, because it is not the leader or the cluster is still starting"));
+            return Err(Error::new(
+                Code::Unavailable,
+                "this manager cannot list instances yet, because it is not the leader or the cluster is still starting",
+            ));
         };
         let lease = Lease::new(self.replica.clone(), term);
         let plugin = &spec.template.instance.plugin;

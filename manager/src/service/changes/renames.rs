@@ -129,7 +129,9 @@ impl Service {
             };
             let flavor = &group.spec.template.flavor;
             if *flavor != spec.template.flavor && self.world.may_serve(flavor, spi::interface::SCOPES) {
-                return refusal("the same apply also changes the group's Flavor, which the flavor plugin must first check against the running members");
+                return refusal(
+                    "the same apply also changes the group's Flavor, which the flavor plugin must first check against the running members",
+                );
             }
             let is_newer = |it: &Wait| matches!(it, Wait::NewerThanBackup { instance } if group.roster.with_id(instance).next().is_none());
             let has_own =

@@ -116,11 +116,8 @@ fn needs_removal(state: &State, group: &NodeGroup, member: &InstanceRef) -> Resu
     }
     // Removing the slot would also destroy its other instance, whose pods the autoscaler has not evicted.
     if roster.slot_of(member).and_then(|it| roster.get(it)).is_some_and(|it| it.incoming.is_some()) {
-        return Err(Error::new(
-            Code::Conflict,
-            format!("instance `{}` is being replaced", member.id),
-        )
-        .remedy("try again when the replacement is complete; nothing was changed"));
+        return Err(Error::new(Code::Conflict, format!("instance `{}` is being replaced", member.id))
+            .remedy("try again when the replacement is complete; nothing was changed"));
     }
     Ok(true)
 }

@@ -30,9 +30,9 @@ pub(crate) fn check_initialized(node: &Node) -> Result<(), String> {
 /// and so would the next one.
 pub(crate) fn check_successor_helps(in_slot: &[Node], successor: &str) -> Result<(), String> {
     let mut working = in_slot.iter().filter(|it| it.name_any() != successor && readiness(it).0 == "True");
-    working
-        .try_for_each(check_initialized)
-        .map_err(|why| format!("{why}; a new machine would wait too, so none is created; check the cloud controller's log"))
+    working.try_for_each(check_initialized).map_err(|why| {
+        format!("{why}; a new machine would wait too, so none is created; check the cloud controller's log")
+    })
 }
 
 #[cfg(test)]

@@ -75,7 +75,9 @@ impl Cluster<'_> {
             }
             (Role::ControlPlane, _) if is_dry_run => Step::JoinControlPlane,
             (Role::ControlPlane, None) if self.roster().is_none() => {
-                return Err(not_yet("the members of the control plane are unknown, because the InfraKit managers did not report them to the plugin"));
+                return Err(not_yet(
+                    "the members of the control plane are unknown, because the InfraKit managers did not report them to the plugin",
+                ));
             }
             (Role::ControlPlane, _) => {
                 let is_seed = address.is_none() && !spec.tags.contains_key(tags::INTENT);

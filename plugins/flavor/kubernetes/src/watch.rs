@@ -221,7 +221,8 @@ impl<T: Tables> Mirror<T> {
             () = sleep_until(self.created + MAX_AGE) => {}
             _ = tables.wait_for(Result::is_err) => {}
         }
-        self.end_reason().unwrap_or_else(|| "the plugin is reloading its cache of the cluster's objects".into())
+        self.end_reason()
+            .unwrap_or_else(|| "the plugin is reloading its cache of the cluster's objects".into())
     }
 }
 

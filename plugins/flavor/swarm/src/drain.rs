@@ -178,7 +178,8 @@ impl<'a> Drain<'a> {
         }
         match node.state {
             State::Unknown => {
-                self.pause(format!("{} has not reported to the new leader of the Swarm yet", name(node))).await;
+                self.pause(format!("{} has not reported to the new leader of the Swarm yet", name(node)))
+                    .await;
                 return Ok(());
             }
             State::Ready => {

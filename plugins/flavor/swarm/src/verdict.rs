@@ -128,7 +128,9 @@ fn of_node(role: Role, node: &Node) -> Verdict {
             let why = if node.message.is_empty() { String::new() } else { format!(": {}", node.message) };
             verdict(Health::Unhealthy, format!("is down{why}"))
         }
-        (State::Unknown, ..) => verdict(Health::Unknown, "has not reported to the new leader of the Swarm yet".to_owned()),
+        (State::Unknown, ..) => {
+            verdict(Health::Unknown, "has not reported to the new leader of the Swarm yet".to_owned())
+        }
         (State::Ready, Role::Worker, _) => Verdict::healthy(),
         (State::Ready, Role::Manager, Some(place)) => match place.reachable {
             Some(true) if may_be_behind(node) => verdict(

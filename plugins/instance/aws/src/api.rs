@@ -94,8 +94,12 @@ impl Api {
         let (limiter, last_start) = (self.limiter(operation), until - REQUEST_TIME);
         let mut attempts = 1;
         loop {
-            let late =
-                |_| Err(Error::new(Class::Unavailable, "timed out while loading AWS credentials; check the plugin's credentials and its access to AWS"));
+            let late = |_| {
+                Err(Error::new(
+                    Class::Unavailable,
+                    "timed out while loading AWS credentials; check the plugin's credentials and its access to AWS",
+                ))
+            };
             let session =
                 timeout_at(until - REQUEST_TIME / 4, self.sessions.current()).await.unwrap_or_else(late)?;
             let permit = limiter.acquire(operation, last_start).await?;

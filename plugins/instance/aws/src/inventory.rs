@@ -45,7 +45,10 @@ impl Inventory {
         }
         for (id, known) in before.into_iter().filter(|(id, _)| settles_at.contains_key(id)) {
             listed.entry(id).or_insert_with(|| Description {
-                state: Some(state(RunStatus::Unknown, "AWS did not include this resource in its latest listing")),
+                state: Some(state(
+                    RunStatus::Unknown,
+                    "AWS did not include this resource in its latest listing",
+                )),
                 ..known
             });
         }

@@ -124,7 +124,9 @@ impl LoadBalancers {
     async fn turn(&self, name: &str) -> Result<OwnedMutexGuard<()>, Error> {
         check_name(name)?;
         let turn = self.turns.turn(name, cloud::current_deadline()).await;
-        turn.ok_or_else(|| Error::internal(format!("an earlier change to the load balancer `{name}` has not finished")))
+        turn.ok_or_else(|| {
+            Error::internal(format!("an earlier change to the load balancer `{name}` has not finished"))
+        })
     }
 
     async fn read(&self, name: &str) -> Result<Value, Error> {

@@ -135,7 +135,9 @@ fn machine(server: Value) -> Machine {
         tags: tags_of("nics").into_iter().chain(identity).collect(),
         phase: match (state.as_str(), text(&properties["vmState"]).as_str()) {
             ("DESTROYING", _) => Phase::Deleting,
-            _ if is_marked(&server) => Phase::Failed("the deletion of this server has begun, but has not finished".into()),
+            _ if is_marked(&server) => {
+                Phase::Failed("the deletion of this server has begun, but has not finished".into())
+            }
             ("FAILED", _) | (_, "CRASHED") => {
                 Phase::Failed("the server has failed: IONOS Cloud reports it as FAILED or CRASHED".into())
             }

@@ -175,7 +175,9 @@ impl Instances for Selector {
             // It may be there still, where nobody looks.
             None if instance.as_str().contains(OF_CHOICE) => Err(Error::new(
                 Class::Conflict,
-                format!("cannot destroy `{instance}`: its plugin is no longer configured in this selector; add the plugin to the selector's options again"),
+                format!(
+                    "cannot destroy `{instance}`: its plugin is no longer configured in this selector; add the plugin to the selector's options again"
+                ),
             )),
             None => Ok(()),
         }

@@ -164,7 +164,11 @@ fn checked(cluster: &Cluster) -> Result<Vec<DeclaredHost>, Error> {
     let patches = cluster.pools().map(|it| (it.path("Properties"), &it.properties));
     let mut patches = patches.chain([("Provider.Properties".to_owned(), &cluster.provider.properties)]);
     if let Some((path, _)) = patches.find(|(_, it)| it.get("Pool").is_some()) {
-        return Err(wrong(&path, "InfraKit sets Pool for a cluster's machines", "remove Pool, and give the hosts a `pool`"));
+        return Err(wrong(
+            &path,
+            "InfraKit sets Pool for a cluster's machines",
+            "remove Pool, and give the hosts a `pool`",
+        ));
     }
     if let Some((pool, demand)) = demands(cluster, &hosts).into_iter().find(|(_, it)| it.declared < it.min) {
         let which =

@@ -24,7 +24,9 @@ pub(crate) enum HostFailure {
     Disconnected(String),
     #[error("cannot run ssh ({0}); install OpenSSH's client, 8.5 or later, where the plugin runs")]
     Client(String),
-    #[error("this host is already claimed under the name `{0}`; declare each host once in the hosts file, and rename only free hosts")]
+    #[error(
+        "this host is already claimed under the name `{0}`; declare each host once in the hosts file, and rename only free hosts"
+    )]
     Renamed(String),
     #[error("a command failed ({0}); check that the host has bash, systemd and free disk space")]
     Command(String),

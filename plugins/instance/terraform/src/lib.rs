@@ -177,7 +177,9 @@ impl Instances for Machines {
                         note.tags.entry(tags::INTENT.to_owned()).or_insert_with(|| token.clone());
                     }
                     if let Some((other, address)) = applier.directory.has_any(&made)? {
-                        let why = format!("terraform: the resource address {address} is still in use by the machine {other}");
+                        let why = format!(
+                            "terraform: the resource address {address} is still in use by the machine {other}"
+                        );
                         return Err(Error::new(Class::Exhausted, why));
                     }
                     applier.forgive(&id);

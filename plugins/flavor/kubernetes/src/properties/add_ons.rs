@@ -47,7 +47,10 @@ pub(super) fn problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Problem> {
         } else if !matches!(scheme.as_deref(), Some("http" | "https")) && !it.url.contains("secret://") {
             ("URL is not an http or https URL", "correct it, or put the file's content into Manifest")
         } else if it.sha256.len() != 64 || !it.sha256.chars().all(|it| it.is_ascii_hexdigit()) {
-            ("a URL needs SHA256, with 64 hexadecimal digits", "compute the checksum with `curl -fsSL URL | sha256sum`")
+            (
+                "a URL needs SHA256, with 64 hexadecimal digits",
+                "compute the checksum with `curl -fsSL URL | sha256sum`",
+            )
         } else {
             return None;
         };

@@ -334,7 +334,11 @@ impl Fields {
             });
         if self.script.as_ref().is_some_and(|it| !it.is_empty()) {
             let remedy = "configure kubeadm with the field Kubeadm, and add commands with the combo flavor";
-            problems.push(problem("InitScriptTemplateURL", "the boot script cannot be replaced in the Kubernetes flavor", remedy));
+            problems.push(problem(
+                "InitScriptTemplateURL",
+                "the boot script cannot be replaced in the Kubernetes flavor",
+                remedy,
+            ));
         }
         let Some(version) = version.ok().filter(|_| problems.is_empty()) else {
             return Err(Error::in_properties("kubernetes", problems));

@@ -200,9 +200,11 @@ impl Ec2 {
             offerings.len() > 1
         });
         if searches && let Some(found) = earlier {
-            return found
-                .map_err(Error::unsure)?
-                .ok_or_else(|| Error::internal("an earlier launch request was interrupted, and EC2 lists no instance that it created"));
+            return found.map_err(Error::unsure)?.ok_or_else(|| {
+                Error::internal(
+                    "an earlier launch request was interrupted, and EC2 lists no instance that it created",
+                )
+            });
         }
 
         let offering_names: Vec<String> = offerings.iter().map(Offering::name).collect();

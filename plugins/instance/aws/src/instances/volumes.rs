@@ -150,7 +150,9 @@ impl Ec2 {
         let attached: Vec<(String, String)> =
             spec.attachments.iter().map(|it| it.id.clone()).zip(free).collect();
         if attached.len() < spec.attachments.len() {
-            return Err(Error::invalid("there are more attachments than free device names (/dev/sdf to /dev/sdz); remove some attachments"));
+            return Err(Error::invalid(
+                "there are more attachments than free device names (/dev/sdf to /dev/sdz); remove some attachments",
+            ));
         }
         let mut volumes: Vec<Volume> = Vec::new();
         for (name, device) in launch.volumes.iter().chain(&attached) {

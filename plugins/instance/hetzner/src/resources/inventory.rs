@@ -120,8 +120,11 @@ impl Inventory {
     /// Replaces the tags `from` with `to`, keeps all others, and returns the resource.
     pub(super) async fn relabel(&self, id: &InstanceId, from: &Tags, to: &Tags) -> Result<Value, Error> {
         let turn = self.turns.turn(id.as_str(), cloud::current_deadline()).await;
-        let _turn =
-            turn.ok_or_else(|| Error::internal(format!("cannot update the tags of `{id}` yet, because an earlier update has not finished")))?;
+        let _turn = turn.ok_or_else(|| {
+            Error::internal(format!(
+                "cannot update the tags of `{id}` yet, because an earlier update has not finished"
+            ))
+        })?;
         let mut resource = self.get(id).await?.ok_or_else(|| self.missing(id))?;
         let (mut kept, removed) = (texts(&resource["labels"]), LABELS.encode(from)?);
         kept.retain(|key, _| !removed.contains_key(key));
