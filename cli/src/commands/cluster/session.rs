@@ -25,6 +25,7 @@ use crate::{following, token_login};
 
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const STATUS_COMMAND: &str = "infrakit status";
 
 pub(super) fn free_ports() -> Result<[u16; 2], Failure> {
     let both = || {
@@ -159,10 +160,8 @@ impl Session {
         }
         let command =
             match is_default && contexts::is_current(contexts::DEFAULT) || contexts::is_current(&name) {
-                true => "infrakit status".to_owned(),
-                false => format!(
-                    "infrakit --host {name} status    # or select it with `infrakit context use {name}`"
-                ),
+                true => STATUS_COMMAND.to_owned(),
+                false => format!("infrakit --host {name} status"),
             };
         record.context = Some(name);
         record.enter(&file.name, Phase::Running)?;
@@ -171,7 +170,10 @@ impl Session {
 
     /// Also saves the kubeconfig entry or the Docker context, and the backup key. Returns the commands to try, as indented lines.
     pub(super) async fn save_all(&self, file: &ClusterFile, record: &mut Record) -> Result<String, Failure> {
-        let status = self.save_context(file, record).await?;
+        let mut status = self.save_context(file, record).await?;
+        if let Some(name) = record.context.as_ref().filter(|_| status != STATUS_COMMAND) {
+            status += &format!("    # or select it with `infrakit context use {name}`");
+        }
         let endpoint = cluster_endpoint::renew(&self.client, &file.name, record).await?;
         let nodes = if file.cluster.is_kubernetes() {
             let configs = Kubeconfigs::open(&file.name)?;
