@@ -148,6 +148,7 @@ def test_a_refusal_names_the_choices_and_creates_nothing(front):
         ({"Provider": {"Network": "100.64.0.0/16"}}, "Provider.Network"),
         ({"Provider": {"Options": {"token": front.secret}}}, "Provider.Options"),
         ({"Provider": {"Properties": {"firewals": []}}}, "did you mean `firewalls`"),
+        ({"ControlPlane": {"Flavor": {"Bogus": 1}}}, "cluster.yaml: Bogus of `prod-control-plane`: unknown field"),
         ({"Backups": {"To": "backups", "Keep": 0, "Interval": "5s"}}, "Backups.To", "Backups.Keep", "from 1m to 24h"),
         ({"Backups": {"To": "s3://example/../prod"}}, "Backups.To"),
         ({"Backups": {"To": "s3://example", "Endpoint": "http://127.0.0.1:1"}}, "set INFRAKIT_BACKUP_ACCESS_KEY_ID"),

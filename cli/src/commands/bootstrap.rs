@@ -23,7 +23,7 @@ use pb::member_request::Order;
 use spi::{Call, Instances, interface};
 
 use super::boot::manager as installed;
-use super::changes::Named;
+use super::changes::{Declared, Named};
 use super::{duration, named_host, plugin_of_kind, request_id, saved_client};
 use crate::files::Reading;
 use crate::global::Global;
@@ -122,10 +122,10 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     let is_installed = model::boot::runs_manager(&seat.group.template.flavor.properties);
     if args.instance.is_some() && !is_installed {
         return Err(Failure::usage(format!(
-            "--instance needs BootService.Manager in group `{}`",
+            "--instance applies only if InfraKit installs the manager, but group `{}` has no BootService.Manager",
             seat.group.id
         ))
-        .remedy("set `instance` in the manager's configuration instead; nothing was changed"));
+        .remedy("pass --instance to this machine's `infrakit manager start` instead; nothing was changed"));
     }
     let local = on_this_machine(global, is_installed);
     let mut steps = Steps::new();
@@ -202,11 +202,13 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
 
 /// Asks the flavors whether they accept the groups of a new cluster.
 pub(super) async fn check_flavors(
-    specs: &[GroupSpec],
+    declared: &Declared,
     secrets: spi::SecretValues,
     global: &Global,
 ) -> Result<(), Failure> {
-    LocalFlavors::start(specs, &Seat::outside(specs)?, secrets, &[], None, global).await?.validate().await
+    let specs = &declared.specs;
+    let flavors = LocalFlavors::start(specs, &Seat::outside(specs)?, secrets, &[], None, global).await?;
+    flavors.rejection().await.map_or(Ok(()), |(index, error)| Err(declared.rejected_by_flavor(index, error)))
 }
 
 /// Checks all groups, and returns this machine's boot script.

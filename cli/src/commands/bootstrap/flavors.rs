@@ -87,10 +87,10 @@ impl<'a> LocalFlavors<'a> {
         Some(Arc::new(Context::new(group.id.as_str(), secrets, peers, read_only)))
     }
 
-    /// Asks the flavors whether they accept their groups. A flavor that is not running, and a group that needs a secret that was not
-    /// given, are left to the cluster.
-    pub(super) async fn validate(&self) -> Result<(), Failure> {
-        for group in self.groups {
+    /// The index of the first group that its flavor rejects, and the error without secrets. A flavor that is not running, and a group
+    /// that needs a secret that was not given, are left to the cluster.
+    pub(super) async fn rejection(&self) -> Option<(usize, spi::Error)> {
+        for (index, group) in self.groups.iter().enumerate() {
             let part = &group.template.flavor;
             let Ok(properties) =
                 secrets::fill(group, part, &self.secrets, Form::Encoded, &Joining::written())
@@ -98,22 +98,28 @@ impl<'a> LocalFlavors<'a> {
                 continue;
             };
             let Ok(flavor) = self.flavor(group, self.context(group, true).await) else { continue };
-            match flavor.validate(&properties, &group.allocation).await {
-                Err(error) if error.class == Class::InvalidSpec => {
-                    return Err(Failure::new(format!(
-                        "flavor plugin `{}` rejected group `{}`",
-                        part.plugin, group.id
-                    ))
-                    .cause(self.redact(&error.message))
-                    .remedy(
-                        "fix the group's spec, or set the plugin's options with --set; nothing was changed",
-                    )
-                    .exit(report::INVALID_FILE));
-                }
-                Ok(()) | Err(_) => {}
+            if let Err(mut error) = flavor.validate(&properties, &group.allocation).await
+                && error.class == Class::InvalidSpec
+            {
+                let texts =
+                    error.problems.iter_mut().flat_map(|it| [&mut it.path, &mut it.what, &mut it.remedy]);
+                texts.chain([&mut error.message]).for_each(|it| *it = self.redact(it));
+                return Some((index, error));
             }
         }
-        Ok(())
+        None
+    }
+
+    pub(super) async fn validate(&self) -> Result<(), Failure> {
+        let Some((index, error)) = self.rejection().await else { return Ok(()) };
+        let group = &self.groups[index];
+        Err(Failure::new(format!(
+            "flavor plugin `{}` rejected group `{}`",
+            group.template.flavor.plugin, group.id
+        ))
+        .cause(error.message)
+        .remedy("fix the group's spec, or set the plugin's options with --set; nothing was changed")
+        .exit(report::INVALID_FILE))
     }
 
     fn redact(&self, text: &str) -> String {

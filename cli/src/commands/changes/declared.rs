@@ -9,7 +9,7 @@ use model::draft::{self, Draft, Spot};
 use model::objects::ObjectSpec;
 use model::objects::cluster::is_cluster;
 use model::objects::takeover::Takeover;
-use model::{GroupSpec, ObjectKey, Revision};
+use model::{GroupSpec, ObjectKey, Problem, Problems, Revision};
 
 use super::prune::ApplySet;
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -214,10 +214,10 @@ impl Declared {
         }
     }
 
-    /// Checks a `cluster` against what its provider supports.
+    /// Checks a `cluster` as far as that is possible without calling its provider.
     pub(crate) fn check_cluster(&self) -> Result<(), Failure> {
         let mut clusters = self.objects.iter().filter(|it| is_cluster(&it.key));
-        clusters.try_for_each(|it| ClusterFile::new(&it.key.path(), it).map(drop))
+        clusters.try_for_each(|it| ClusterFile::new(&self.cluster_path, it)?.check_policies())
     }
 
     fn check_managers(&self) -> Result<(), Failure> {
@@ -290,6 +290,16 @@ impl Declared {
                 .collect(),
             objects: self.objects.iter().filter(|it| !names.contains(&*it.key.path())).cloned().collect(),
         }
+    }
+
+    /// What a flavor objects to in the group with this index.
+    pub(crate) fn rejected_by_flavor(&self, index: usize, error: spi::Error) -> Failure {
+        let whole = Problem { place: None, path: String::new(), what: error.message, remedy: String::new() };
+        let problems = if error.problems.is_empty() { vec![whole] } else { error.problems };
+        let (file, spots) = &self.parts[index];
+        let origin = Origin { file, group: &self.specs[index].id, spots, is_flavor: true };
+        let placed = |it: Problem| Problem { place: None, path: origin.of_property(&it.path), ..it };
+        Problems { file: String::new(), list: problems.into_iter().map(placed).collect() }.into()
     }
 
     /// The objections of plugins, each with its place in the files, as problems of a file are reported.

@@ -47,8 +47,7 @@ pub(super) async fn run(
     let declared = Declared::in_texts(&[expansion.text], &Reading::default())?;
     let isolated = Global { plugins_dir: Some(account.plugins_dir.clone()), ..global.clone() };
     secrets.extend(file.credentials()?.secrets());
-    let flavors = bootstrap::check_flavors(&declared.specs, secrets, &isolated).await;
-    flavors.map_err(|it| file.invalid(it.what).cause(it.cause))?;
+    bootstrap::check_flavors(&declared, secrets, &isolated).await?;
     for (pool, group) in file.cluster.pools().zip(&declared.specs) {
         let part = &group.template.instance;
         let is_overridden = !pool.properties.is_null() || !file.cluster.provider.properties.is_null();

@@ -6,6 +6,8 @@ use std::net::IpAddr;
 
 use blueprint::{CLUSTER_TAG, ImageSource, Machines, NodePool, Orchestrator, group_name};
 use kit::merge_patch::merged;
+use model::Problem;
+use model::draft::{self, Yaml};
 use model::objects::cluster::PoolSize;
 use model::objects::reference;
 use serde_json::{Map, Value, json};
@@ -102,6 +104,7 @@ impl ClusterFile {
 
     /// A pure function of the file, of `Resolved` and of the existing groups.
     pub(crate) fn expand(&self) -> Result<Expansion, Failure> {
+        self.check_policies()?;
         let mut layout = self.blueprint.layout(&self.name, &self.cluster).map_err(|it| self.refused(it))?;
         let groups = Vec::from_iter(self.cluster.pools().map(|it| group_name(&self.name, &it.name)));
         let mut documents = vec![document("cluster", &self.name, self.properties.clone())];
@@ -201,21 +204,43 @@ impl ClusterFile {
         }
     }
 
-    fn group(&self, pool: &NodePool, machines: Machines) -> Value {
+    /// A group's properties with the fields that no plugin reads.
+    fn policies(&self, pool: &NodePool) -> Value {
         let allocation = match pool.size {
             PoolSize::Fixed(size) => json!({"Size": size}),
             PoolSize::Autoscaled { min, max } => json!({"Min": min, "Max": max}),
         };
         let can_start = !self.blueprint.features().hosts && !self.cluster.resolved.contains_key(CANNOT_START);
-        let instance = patched(machines.properties, [&self.cluster.provider.properties, &pool.properties]);
-        let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
         json!({
             "Allocation": allocation,
-            "Instance": {"Plugin": self.plugin.types[0], "Properties": instance},
-            "Flavor": {"Plugin": "combo", "Properties": [tags, self.flavor(pool, &machines.flavor)]},
+            "Instance": {"Plugin": self.plugin.types[0]},
+            "Flavor": {"Plugin": "combo"},
             "Updating": patched(json!({"HealthyDeadline": "15m"}), [&pool.updating]),
             "Healing": patched(json!({"Start": can_start, "Replace": true, "AbsentFor": "30s"}), [&pool.healing]),
         })
+    }
+
+    /// Checks each pool's `Updating` and `Healing`. Unlike the expansion, this needs no provider.
+    pub(crate) fn check_policies(&self) -> Result<(), Failure> {
+        let mut lines = Vec::new();
+        for pool in self.cluster.pools() {
+            let group = document("group", &group_name(&self.name, &pool.name), self.policies(pool));
+            let Err(problems) = draft::read("", group.to_string().as_bytes(), Yaml::Unsaid) else { continue };
+            lines.extend(problems.list.into_iter().map(|it| {
+                let path = pool.path(it.path.trim_start_matches("properties."));
+                kit::escape::line(&Problem { path, ..it }.to_string())
+            }));
+        }
+        if lines.is_empty() { Ok(()) } else { Err(self.invalid(lines.join(&format!("\n{}: ", self.path)))) }
+    }
+
+    fn group(&self, pool: &NodePool, machines: Machines) -> Value {
+        let mut group = self.policies(pool);
+        let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
+        group["Instance"]["Properties"] =
+            patched(machines.properties, [&self.cluster.provider.properties, &pool.properties]);
+        group["Flavor"]["Properties"] = json!([tags, self.flavor(pool, &machines.flavor)]);
+        group
     }
 
     fn flavor(&self, pool: &NodePool, of_provider: &Value) -> Value {

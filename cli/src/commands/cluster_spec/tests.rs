@@ -1,6 +1,8 @@
 use model::draft::{self, Draft, Yaml};
 
 use super::file::ClusterFile;
+use crate::commands::changes::Declared;
+use crate::files::Reading;
 
 const FILE: &str = "kind: cluster
 metadata: {name: prod}
@@ -31,6 +33,12 @@ async fn a_mistake_is_refused_with_its_field() {
         ("Size: 2", "Size: 2, Max: 3", "either Size, or Min and Max"),
         ("Size: 2", "Min: 4, Max: 3", "general.Min"),
         ("Size: 2", "Size: 2, Spot: true", "Workers.general.Spot: `digitalocean` does not support"),
+        (
+            "Size: 2",
+            "Size: 2, Healing: {UnhealthyFr: 1m}",
+            "f: Workers.general.Healing.UnhealthyFr: unknown field",
+        ),
+        ("Size: 3", "Size: 3, Updating: {MaxSurge: x}", "f: ControlPlane.Updating.MaxSurge: `x` is not"),
         ("general", "control-plane", "reserved"),
         ("prod", "Prod.1", "not a valid name for a cluster"),
         ("{SSHKey", "{From: [10.0.0.0/8], SSHKey", "Access.From: `digitalocean` does not support"),
@@ -44,6 +52,17 @@ async fn a_mistake_is_refused_with_its_field() {
         let error = expand(&FILE.replace(from, to)).await.expect_err(to);
         assert!(error.contains(expected), "{to}: {error}");
     }
+}
+
+#[test]
+fn validation_without_a_provider_notices_a_mistyped_policy() {
+    let check = |text: &str| {
+        let declared = Declared::in_texts(&[("f".to_owned(), text.into())], &Reading::default());
+        declared.and_then(|it| it.check_cluster()).map_err(|it| it.what)
+    };
+    assert_eq!(check(FILE), Ok(()));
+    let error = check(&FILE.replace("Size: 2", "Size: 2, Updating: {MaxSurg: 1}")).unwrap_err();
+    assert!(error.starts_with("f: Workers.general.Updating.MaxSurg: unknown field"), "{error}");
 }
 
 #[tokio::test]
