@@ -123,8 +123,6 @@ def roll_back(cluster):
     LAPTOP.show(*restoring)
     until("the cluster is whole", cluster.check_whole, 180, 3)
     check_marks(cluster, kept, lost)
-    last = json.loads(cluster.infrakit("var", "get", "infrakit.last-backup"))["name"]
-    check(last >= name, f"{name} was restored, but the managers take {last} for the last backup")
     check(cluster.identities(POOL) == workers and not old & cluster.identities(), "a worker is gone, or an old manager remains")
     return f"restored through {len(steps)} kills, and the workers have stayed"
 

@@ -2,10 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use manager::cluster_backup::{LastBackup, VARIABLE};
-use model::state::Variable;
 use raft::{Backup, Key};
-use serde_json::json;
 
 use super::backups::store_of;
 use crate::commands::backup::key;
@@ -85,19 +82,6 @@ impl LocalBackup {
         };
         let (managers, snapshot_bytes) = sealed.verify(&key).await.map_err(refused)?;
         Ok(Self { name, managers, snapshot_bytes, path, key })
-    }
-
-    /// The managers' data to restore. They record a backup only after it is written, so its own data still names the previous one.
-    pub(super) fn data_to_restore(&self, file: &ClusterFile) -> Result<Backup, Failure> {
-        let mut data = self.managers.clone();
-        // The operator's own copy may not be in the storage.
-        if let Some(spec) = file.cluster.backups.as_ref().filter(|_| Path::new(&self.name).is_relative()) {
-            let bytes = std::fs::metadata(&self.path).map_err(home::cannot_use(&self.path))?.len();
-            let last = LastBackup::new(self.name.clone(), spec, bytes, data.head.at, &data.state);
-            let variable = Variable { value: json!(last).to_string().into(), index: data.head.last.index };
-            data.state.variables.insert(VARIABLE.to_owned(), variable);
-        }
-        Ok(data)
     }
 
     pub(super) async fn snapshot(&self) -> Result<Chunks<'static>, Failure> {

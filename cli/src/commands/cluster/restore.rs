@@ -112,7 +112,7 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
         let survivors = tear_down(&file, &account, &control_plane, is_fenced, Instant::now() + time).await?;
         // The first listing may have been incomplete.
         check_may_destroy(&file, &account.control_plane_in(&survivors), false).await?;
-        write_state(&file, backup.data_to_restore(&file)?, &survivors).await?;
+        write_state(&file, backup.managers.clone(), &survivors).await?;
         record.enter(&file.name, Phase::Creating)?;
     }
     let creation = Creation {
