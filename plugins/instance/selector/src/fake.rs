@@ -13,6 +13,8 @@ use spi::{Call, Class, Error, InstanceSpec, Instances, Plugin, Running};
 pub(crate) enum Fault {
     /// It is not created, and the error says so.
     Refuse(Class),
+    /// It is not created, because of the rate limit.
+    Throttle,
     /// It is created, and the error does not say so.
     HalfMake,
     /// It is created, and there is no reply.
@@ -105,6 +107,9 @@ impl Instances for Fake {
             if let Some(Fault::Refuse(class)) = fault {
                 return Err(Error::new(class, "no room"));
             }
+            if fault == Some(Fault::Throttle) {
+                return Err(Error::exhausted(spi::Shortage::Throttled, None, "too many requests"));
+            }
             provider.count += 1;
             let id = InstanceId::new(format!("i-{}", provider.count));
             provider.made.push(Made {
@@ -119,7 +124,7 @@ impl Instances for Fake {
         match fault {
             Some(Fault::HalfMake) => Err(Error::unsure("it broke half way")),
             Some(Fault::LoseReply) => std::future::pending().await,
-            Some(Fault::Refuse(_) | Fault::Lag | Fault::LoseTags) | None => Ok(id),
+            Some(Fault::Refuse(_) | Fault::Throttle | Fault::Lag | Fault::LoseTags) | None => Ok(id),
         }
     }
 

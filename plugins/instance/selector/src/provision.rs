@@ -140,8 +140,12 @@ impl Selector {
                 Ok(accepted) => return Ok(accepted),
                 Err(error) => error,
             };
-            let class = error.class;
+            let (class, is_throttled) = (error.class, error.shortage() == Some(Shortage::Throttled));
             errors.insert(choice, error);
+            // A throttled choice may have room, so the managers repeat the call. After a late failure, they do not.
+            if is_throttled && !has_failed {
+                break;
+            }
             // The instance may be there, or another manager leads now and the next choice may not know it.
             if matches!(class, Class::Unsure | Class::Conflict) {
                 return Err(Error::new(class, causes(&self.by_name(errors))));

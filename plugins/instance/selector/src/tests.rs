@@ -285,6 +285,16 @@ async fn a_repeated_token_goes_where_it_went_even_if_nothing_shows_it_yet() {
 }
 
 #[tokio::test]
+async fn a_throttled_tier_keeps_its_member() {
+    let bed = Bed::new("tiered", ALL);
+    bed.fakes[0].now().next = Some(Fault::Throttle);
+    let error = bed.fill(0, "t-0").await.expect_err("the call is throttled");
+    assert_eq!(error.shortage(), Some(spi::Shortage::Throttled));
+    bed.fill(0, "t-0").await.expect("the repeat succeeds");
+    assert_eq!(bed.counts(), [1, 0, 0]);
+}
+
+#[tokio::test]
 async fn the_next_tier_gets_what_is_refused_and_nothing_else() {
     let bed = Bed::new("tiered", ALL);
     let next = |tier: usize, fault| bed.fakes[tier].now().next = Some(fault);
