@@ -116,7 +116,7 @@ async fn a_copy_takes_the_place_of_a_lost_volume() {
     apply(&cluster, &spec(""));
     let (lost, copy) = (instances(&cluster, "disk").await.remove(0), create_by_hand(&cluster, "disk").await);
     let text = spec(&format!(", Import: '{copy}'"));
-    assert_refused(&cluster, 5, "apply -", &text, "it already has");
+    assert_refused(&cluster, 5, "apply -", &text, "resource already has");
     lose(&cluster, "disk", &lost).await;
     until_shown(&cluster, "resource/base", "no longer lists it").await;
     run(&cluster, 0, "apply -", &text);
