@@ -176,13 +176,13 @@ impl Shared {
         message: Bytes,
     ) -> Result<Response, Refusal> {
         let address = upstream.extensions.get::<IpAddr>().copied();
-        if !self.logins.start(address, Instant::now()) {
+        let Some(attempt) = self.logins.start(address, Instant::now()).await else {
             let error = Error::new(Code::Busy, "too many failed logins from this address");
             return Err(error.remedy("wait a minute, and try again").into());
-        }
+        };
         let reply = upstream.call(&route.grpc_path, message).await;
         if reply.as_ref().err().is_none_or(|it| it.code == Code::Unavailable) {
-            self.logins.refund(address);
+            attempt.refund();
         }
         let reply = reply.map_err(Refusal::of_login)?;
         if route.name() != "Sessions.Open" {

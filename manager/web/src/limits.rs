@@ -3,8 +3,11 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use tokio::sync::Semaphore;
 
 /// The largest body of a request, as for gRPC.
 pub(crate) const MAX_BODY: usize = 16 << 20;
@@ -65,26 +68,54 @@ impl<K: Hash + Eq> Drop for Permit<K> {
     }
 }
 
-/// Failed logins by address. An attempt counts as failed from its start, so that parallel attempts are bounded too.
+/// Failed logins by address.
 #[derive(Default)]
-pub(crate) struct LoginAttempts(Mutex<HashMap<Option<IpAddr>, (Instant, usize)>>);
+pub(crate) struct LoginAttempts(Mutex<HashMap<Option<IpAddr>, Arc<Window>>>);
+
+struct Window {
+    since: Instant,
+    /// One permit for each login that may still fail. It is closed when all of them have failed.
+    remaining: Semaphore,
+    failed: AtomicUsize,
+}
+
+/// A login in progress. It counts as failed when it is dropped, unless it was refunded.
+pub(crate) struct Attempt {
+    window: Arc<Window>,
+    is_refunded: bool,
+}
 
 impl LoginAttempts {
-    /// False if the address has no attempts left.
-    pub(crate) fn start(&self, address: Option<IpAddr>, now: Instant) -> bool {
-        let mut all = self.0.lock().expect("the lock is not poisoned");
-        all.retain(|_, (since, _)| now < *since + LOGIN_WINDOW);
-        let address = address.filter(|_| all.len() < MAX_TRACKED_ADDRESSES || all.contains_key(&address));
-        let (_, failed) = all.entry(address).or_insert((now, 0));
-        let is_allowed = *failed < MAX_FAILED_LOGINS;
-        *failed += usize::from(is_allowed);
-        is_allowed
+    /// None if the address has no attempts left. While the logins in progress could use up the limit, a further one waits for
+    /// their results. Parallel guesses are therefore bounded too, and parallel valid logins are not refused.
+    pub(crate) async fn start(&self, address: Option<IpAddr>, now: Instant) -> Option<Attempt> {
+        let window = self.window_of(address, now);
+        window.remaining.acquire().await.ok()?.forget();
+        Some(Attempt { window, is_refunded: false })
     }
 
-    /// Returns an attempt whose credentials were not rejected.
-    pub(crate) fn refund(&self, address: Option<IpAddr>) {
-        if let Some((_, failed)) = self.0.lock().expect("the lock is not poisoned").get_mut(&address) {
-            *failed = failed.saturating_sub(1);
+    fn window_of(&self, address: Option<IpAddr>, now: Instant) -> Arc<Window> {
+        let mut all = self.0.lock().expect("the lock is not poisoned");
+        all.retain(|_, it| now < it.since + LOGIN_WINDOW);
+        let address = address.filter(|_| all.len() < MAX_TRACKED_ADDRESSES || all.contains_key(&address));
+        let new = || Window { since: now, remaining: Semaphore::new(MAX_FAILED_LOGINS), failed: 0.into() };
+        all.entry(address).or_insert_with(|| Arc::new(new())).clone()
+    }
+}
+
+impl Attempt {
+    /// Ends an attempt whose credentials were not rejected.
+    pub(crate) fn refund(mut self) {
+        self.is_refunded = true;
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if self.is_refunded {
+            self.window.remaining.add_permits(1);
+        } else if self.window.failed.fetch_add(1, Ordering::Relaxed) + 1 == MAX_FAILED_LOGINS {
+            self.window.remaining.close();
         }
     }
 }
@@ -102,15 +133,39 @@ mod tests {
         assert!(quota.take(&"a").is_some());
     }
 
-    #[test]
-    fn failed_logins_block_their_own_address_for_one_window() {
-        let (attempts, now) = (LoginAttempts::default(), Instant::now());
-        let [one, other] = ["10.0.0.1", "10.0.0.2"].map(|it| it.parse().ok());
-        assert_eq!((0..50).filter(|_| attempts.start(one, now)).count(), MAX_FAILED_LOGINS);
+    /// Starts 50 logins at once, of which each takes a second, and returns how many were not refused.
+    async fn admitted(attempts: &Arc<LoginAttempts>, address: &str, now: Instant, are_valid: bool) -> usize {
+        let mut logins = tokio::task::JoinSet::new();
         for _ in 0..50 {
-            assert!(attempts.start(other, now));
-            attempts.refund(other);
+            let (attempts, address) = (attempts.clone(), address.parse().ok());
+            logins.spawn(async move {
+                let attempt = attempts.start(address, now).await?;
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if are_valid {
+                    attempt.refund();
+                }
+                Some(())
+            });
         }
-        assert!(attempts.start(one, now + LOGIN_WINDOW));
+        logins.join_all().await.iter().flatten().count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_logins_block_their_own_address_for_one_window() {
+        let (attempts, now) = (Arc::default(), Instant::now());
+        assert_eq!(admitted(&attempts, "10.0.0.1", now, false).await, MAX_FAILED_LOGINS);
+        assert_eq!(admitted(&attempts, "10.0.0.1", now, true).await, 0);
+        assert_eq!(admitted(&attempts, "10.0.0.2", now, false).await, MAX_FAILED_LOGINS);
+        assert_eq!(admitted(&attempts, "10.0.0.1", now + LOGIN_WINDOW, false).await, MAX_FAILED_LOGINS);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn parallel_valid_logins_are_not_refused() {
+        let (attempts, now) = (Arc::<LoginAttempts>::default(), Instant::now());
+        for _ in 1..MAX_FAILED_LOGINS {
+            drop(attempts.start("10.0.0.1".parse().ok(), now).await);
+        }
+        assert_eq!(admitted(&attempts, "10.0.0.1", now, true).await, 50);
+        assert_eq!(admitted(&attempts, "10.0.0.1", now, false).await, 1);
     }
 }
