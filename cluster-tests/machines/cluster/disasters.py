@@ -111,6 +111,7 @@ def roll_back(cluster):
     ensure_backups(cluster)
     kept, name = plant(cluster), back_up(cluster)["name"]
     lost, workers, old = plant(cluster), cluster.identities(POOL), cluster.identities(CONTROL_PLANE)
+    discarded = back_up(cluster)["name"]
     restoring = command(cluster, "restore", "--yes", "--force", f"--from={name}")
     steps = ["deleting", "creating the first machine", "created the first", "uploading the backup", "has the state"]
     for step in steps:
@@ -120,7 +121,9 @@ def roll_back(cluster):
             process.kill()
         if step == "created the first":
             check("is unfinished" in LAPTOP.show(*cluster.creation, succeeds=False), "a creation would lose the data")
-    LAPTOP.show(*restoring)
+    restored = LAPTOP.show(*restoring)
+    latest = re.search(r"verified (\S+),", LAPTOP.show(*command(cluster, "restore", "--dry-run")))[1]
+    check(latest > discarded and "wrote and verified" in restored, f"a plain restore would bring back the discarded data of {latest}")
     until("the cluster is whole", cluster.check_whole, 180, 3)
     check_marks(cluster, kept, lost)
     check(cluster.identities(POOL) == workers and not old & cluster.identities(), "a worker is gone, or an old manager remains")

@@ -274,7 +274,8 @@ impl Creation {
             session.remote.run(&repair::script(file, "end_webhook_exemption")).await?;
         }
         tested?;
-        if backup.is_none() && applied.cluster.backups.is_some() {
+        // After a restore too: if it went back to an earlier backup, the latest one has the data that the operator discarded.
+        if applied.cluster.backups.is_some() {
             steps.waits("taking a backup", "");
             steps.done(&backups::describe(&backups::take_on(&session.remote).await?));
         }
