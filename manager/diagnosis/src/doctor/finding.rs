@@ -37,7 +37,7 @@ pub(super) fn of_check(subject: &str, result: Result<Vec<Finding>, api::Error>) 
         Ok(findings) => findings,
         Err(error) if error.code == api::Code::Conflict => Vec::new(),
         Err(error) => {
-            vec![warning(format!("cannot check {subject}: {}", error.what), "run `infrakit doctor` again")]
+            vec![warning(format!("cannot check {subject}: {error}"), "run `infrakit doctor` again")]
         }
     }
 }
@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn a_check_that_could_not_run_is_reported_unless_the_manager_lacks_it() {
-        let failed = |code| of_check("the flavors", Err(api::Error::new(code, "no response")));
+        let failed = |code| of_check("the flavors", Err(api::Error::new(code, "no response").cause("reset")));
         assert_eq!(
             failed(api::Code::Unavailable),
-            [warning("cannot check the flavors: no response", "run `infrakit doctor` again")]
+            [warning("cannot check the flavors: no response: reset", "run `infrakit doctor` again")]
         );
         assert_eq!(failed(api::Code::Conflict), []);
     }

@@ -37,7 +37,7 @@ pub(super) fn name<W: World>(key: &str, member: &Instance, context: &Context<W>)
         Some(name) if exists(&name) => Ok(name),
         _ if context.world().redacted(key) == key => Ok(key.to_owned()),
         Some(name) if context.state.level >= 4 => Ok(name),
-        _ => Err("the member's key (SourceKeySelector) contains a secret, which needs release 0.5.0 on all managers".to_owned()),
+        _ => Err("SourceKeySelector gives this member a key that contains a secret; choose another key, or upgrade all managers to 0.5.0".to_owned()),
     }
 }
 
