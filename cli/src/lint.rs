@@ -6,7 +6,7 @@ use model::draft::Spot;
 use model::{Allocation, GroupSpec, Opaque, PluginName, Problem};
 use serde_json::Value;
 
-use crate::origin::Origin;
+use crate::origin::{Origin, join};
 
 /// Properties that hold scripts or commands, in which `${NAME}` belongs to a shell. Compared in lower case, without `_` and `-`.
 const SCRIPT_KEYS: [&str; 9] =
@@ -35,7 +35,7 @@ pub(crate) fn group(spec: &GroupSpec, file: &str, spots: &[Spot; 2]) -> Findings
         }
         checker.placeholders(&properties, "");
         for problem in starter::mistakes(&properties) {
-            let line = checker.line("", problem);
+            let line = checker.origin.describe("", problem);
             checker.findings.warnings.push(line);
         }
     }
@@ -47,16 +47,7 @@ struct Checker<'a> {
     findings: &'a mut Findings,
 }
 
-fn join(path: &str, key: &str) -> String {
-    if path.is_empty() || key.is_empty() { format!("{path}{key}") } else { format!("{path}.{key}") }
-}
-
 impl Checker<'_> {
-    fn line(&self, below: &str, problem: Problem) -> String {
-        let path = self.origin.of_property(&join(below, &problem.path));
-        kit::escape::line(&Problem { path, ..problem }.to_string())
-    }
-
     /// Checks the properties of one plugin, which are at `path` within those of the group's part.
     fn plugin(&mut self, name: &PluginName, properties: &Value, allocation: &Allocation, path: &str) {
         let opaque = Opaque::from_json(properties.to_string());
@@ -79,16 +70,9 @@ impl Checker<'_> {
         };
         match checked {
             Ok(warnings) => {
-                let lines: Vec<String> = warnings.into_iter().map(|it| self.line(path, it)).collect();
-                self.findings.warnings.extend(lines);
+                self.findings.warnings.extend(warnings.into_iter().map(|it| self.origin.describe(path, it)));
             }
-            Err(error) => {
-                let whole =
-                    Problem { place: None, path: String::new(), what: error.message, remedy: String::new() };
-                let problems = if error.problems.is_empty() { vec![whole] } else { error.problems };
-                let lines: Vec<String> = problems.into_iter().map(|it| self.line(path, it)).collect();
-                self.findings.errors.extend(lines);
-            }
+            Err(error) => self.findings.errors.extend(self.origin.describe_rejection(path, error)),
         }
     }
 
@@ -136,7 +120,8 @@ impl Checker<'_> {
             {
                 let what = "this template is not rendered and will be used as it is".to_owned();
                 let remedy = "pass its variables with --var NAME=VALUE".to_owned();
-                let line = self.line(path, Problem { place: None, path: String::new(), what, remedy });
+                let line =
+                    self.origin.describe(path, Problem { place: None, path: String::new(), what, remedy });
                 self.findings.warnings.push(line);
             }
             Value::String(text) => {
@@ -144,7 +129,8 @@ impl Checker<'_> {
                 let what = format!("`${{{name}}}` is not expanded and will be used as it is");
                 let remedy =
                     format!("to fill in a value, write {{{{ var \"{name}\" }}}} and pass --var {name}=VALUE");
-                let line = self.line(path, Problem { place: None, path: String::new(), what, remedy });
+                let line =
+                    self.origin.describe(path, Problem { place: None, path: String::new(), what, remedy });
                 self.findings.warnings.push(line);
             }
             _ => {}

@@ -1,7 +1,7 @@
 //! Where the user has written a group's plugin properties, for messages.
 
-use model::GroupId;
 use model::draft::Spot;
+use model::{GroupId, Problem};
 
 /// Follows the path of a cluster file in the name of its expanded text.
 pub(crate) const RENDERED_SUFFIX: &str = " (rendered)";
@@ -28,10 +28,25 @@ impl Origin<'_> {
         let field = match (self.is_flavor, path.split_once(".Properties.")) {
             (false, _) if path.is_empty() => "the provider's settings".to_owned(),
             (false, _) => format!("the provider's setting {path}"),
-            (true, Some((_, field))) => field.to_owned(),
+            (true, Some((_, field))) => match field.strip_prefix("EngineLabels") {
+                Some(label) => format!("Labels{label}"),
+                None => field.to_owned(),
+            },
             (true, None) => "the settings".to_owned(),
         };
         format!("{file}: {field} of `{}`", self.group)
+    }
+
+    /// One line about a problem of the properties at `below`.
+    pub(crate) fn describe(&self, below: &str, problem: Problem) -> String {
+        let path = self.of_property(&join(below, &problem.path));
+        kit::escape::line(&Problem { path, ..problem }.to_string())
+    }
+
+    /// One line for each problem for which a plugin has rejected the properties at `below`.
+    pub(crate) fn describe_rejection(&self, below: &str, error: spi::Error) -> Vec<String> {
+        let problems = if error.problems.is_empty() { vec![unplaced(error.message)] } else { error.problems };
+        problems.into_iter().map(|it| self.describe(below, it)).collect()
     }
 
     /// Names only the file and the line, or the file and the group.
@@ -45,4 +60,14 @@ impl Origin<'_> {
     pub(crate) fn is_cluster_file(&self) -> bool {
         self.file.ends_with(RENDERED_SUFFIX)
     }
+}
+
+/// Appends a key to the path of a property. Either may be empty.
+pub(crate) fn join(path: &str, key: &str) -> String {
+    if path.is_empty() || key.is_empty() { format!("{path}{key}") } else { format!("{path}.{key}") }
+}
+
+/// A problem that consists only of a text.
+pub(crate) fn unplaced(what: String) -> Problem {
+    Problem { place: None, path: String::new(), what, remedy: String::new() }
 }

@@ -9,7 +9,7 @@ use model::draft::{self, Draft, Spot};
 use model::objects::ObjectSpec;
 use model::objects::cluster::is_cluster;
 use model::objects::takeover::Takeover;
-use model::{GroupSpec, ObjectKey, Problem, Problems, Revision};
+use model::{GroupSpec, ObjectKey, Problems, Revision};
 
 use super::prune::ApplySet;
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -18,7 +18,7 @@ use crate::commands::{boot, client, request_id};
 use crate::files::{self, Reading};
 use crate::global::Global;
 use crate::lint::{self, Findings};
-use crate::origin::Origin;
+use crate::origin::{Origin, unplaced};
 use crate::report::{self, Failure};
 
 /// Spec files and directories.
@@ -294,12 +294,10 @@ impl Declared {
 
     /// What a flavor objects to in the group with this index.
     pub(crate) fn rejected_by_flavor(&self, index: usize, error: spi::Error) -> Failure {
-        let whole = Problem { place: None, path: String::new(), what: error.message, remedy: String::new() };
-        let problems = if error.problems.is_empty() { vec![whole] } else { error.problems };
         let (file, spots) = &self.parts[index];
         let origin = Origin { file, group: &self.specs[index].id, spots, is_flavor: true };
-        let placed = |it: Problem| Problem { place: None, path: origin.of_property(&it.path), ..it };
-        Problems { file: String::new(), list: problems.into_iter().map(placed).collect() }.into()
+        let list = origin.describe_rejection("", error).into_iter().map(unplaced).collect();
+        Problems { file: String::new(), list }.into()
     }
 
     /// The objections of plugins, each with its place in the files, as problems of a file are reported.

@@ -69,14 +69,16 @@ fn validation_without_a_provider_notices_a_mistyped_policy() {
 async fn a_warning_names_the_field_and_the_group_instead_of_a_line_of_the_expanded_text() {
     let text =
         FILE.replace("{Size: 2}", r#"{Size: 2, Labels: {tier: "${TIER}"}, Properties: {image: "${IMAGE}"}}"#);
-    let draft = expand(&text).await.unwrap();
     let file = format!("prod.yaml{}", crate::origin::RENDERED_SUFFIX);
-    let warnings = crate::lint::group(&draft.specs[1], &file, &draft.parts[1]).warnings;
-    for start in [
-        "prod.yaml: the provider's setting image of `prod-general`: `${IMAGE}` is not expanded",
-        "prod.yaml: Labels.tier of `prod-general`: `${TIER}` is not expanded",
-    ] {
-        assert!(warnings.iter().any(|it| it.starts_with(start)), "{warnings:?}");
+    for text in [text.replace("Kubernetes: {Version: 1.34.3}", "Swarm: {}"), text] {
+        let draft = expand(&text).await.unwrap();
+        let warnings = crate::lint::group(&draft.specs[1], &file, &draft.parts[1]).warnings;
+        for start in [
+            "prod.yaml: the provider's setting image of `prod-general`: `${IMAGE}` is not expanded",
+            "prod.yaml: Labels.tier of `prod-general`: `${TIER}` is not expanded",
+        ] {
+            assert!(warnings.iter().any(|it| it.starts_with(start)), "{warnings:?}");
+        }
     }
 }
 
