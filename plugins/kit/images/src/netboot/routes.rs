@@ -70,7 +70,7 @@ impl Routes {
             }
             return Ok(any.map_or(Reply::NotFound, |it| script_of(&it, client)));
         };
-        let table = std::fs::read_to_string(&self.arp_table).unwrap_or_default();
+        let table = std::fs::read_to_string(&self.arp_table).map_err(|it| failed(&self.arp_table, it))?;
         let is_verified = match mac::of_neighbor(&table, client) {
             Some(actual) if machine.macs.contains(&actual) => true,
             Some(_) => return Ok(Reply::Forbidden("the request comes from another MAC address")),

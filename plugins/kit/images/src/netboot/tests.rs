@@ -142,6 +142,18 @@ async fn only_the_owner_of_a_mac_address_gets_its_script_and_boot_data() {
 }
 
 #[tokio::test]
+async fn a_client_is_not_taken_for_a_routed_one_if_the_arp_table_cannot_be_read() {
+    let lab = Lab::with_build("1");
+    let (netboot, images) = (serve(&lab), lab.images());
+    register(&netboot, &lab, "a").await;
+    let (store, any_machine) = (images.store().expect("a store").clone(), images.id_of(ANY_MACHINE));
+    let arp_table = lab.write("arp", b"").with_extension("missing");
+    let routes = Routes { store, trusts_routed: true, any_machine, arp_table };
+    let error = routes.reply(BY_MAC, [10, 0, 0, 2].into()).expect_err("no script");
+    assert!(error.message.contains("arp.missing"), "{error}");
+}
+
+#[tokio::test]
 async fn a_mac_address_belongs_to_its_latest_registration() {
     let lab = Lab::with_build("1");
     let (netboot, reply) = (serve(&lab), routes(&lab, false));
