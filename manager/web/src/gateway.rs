@@ -176,10 +176,7 @@ impl Shared {
         message: Bytes,
     ) -> Result<Response, Refusal> {
         let address = upstream.extensions.get::<IpAddr>().copied();
-        let Some(attempt) = self.logins.start(address, Instant::now()).await else {
-            let error = Error::new(Code::Busy, "too many failed logins from this address");
-            return Err(error.remedy("wait a minute, and try again").into());
-        };
+        let attempt = self.logins.start(address, Instant::now()).await?;
         let reply = upstream.call(&route.grpc_path, message).await;
         if reply.as_ref().err().is_none_or(|it| it.code == Code::Unavailable) {
             attempt.refund();

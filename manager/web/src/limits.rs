@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use api::{Code, Error};
 use tokio::sync::Semaphore;
 
 /// The largest body of a request, as for gRPC.
@@ -27,6 +28,10 @@ pub(crate) const MAX_STREAMS_PER_USER: usize = 256;
 
 pub(crate) const MAX_FAILED_LOGINS: usize = 10;
 pub(crate) const LOGIN_WINDOW: Duration = Duration::from_secs(60);
+/// Logins that are in progress or wait.
+const MAX_LOGINS: usize = 1024;
+const MAX_LOGINS_PER_ADDRESS: usize = 256;
+const MAX_LOGIN_WAIT: Duration = Duration::from_secs(10);
 /// Beyond this many addresses with failed logins, further addresses share one count.
 const MAX_TRACKED_ADDRESSES: usize = 10_000;
 
@@ -69,8 +74,16 @@ impl<K: Hash + Eq> Drop for Permit<K> {
 }
 
 /// Failed logins by address.
-#[derive(Default)]
-pub(crate) struct LoginAttempts(Mutex<HashMap<Option<IpAddr>, Arc<Window>>>);
+pub(crate) struct LoginAttempts {
+    windows: Mutex<HashMap<Option<IpAddr>, Arc<Window>>>,
+    open: Quota<Option<IpAddr>>,
+}
+
+impl Default for LoginAttempts {
+    fn default() -> Self {
+        Self { windows: Mutex::default(), open: Quota::new(MAX_LOGINS, MAX_LOGINS_PER_ADDRESS) }
+    }
+}
 
 struct Window {
     since: Instant,
@@ -83,19 +96,26 @@ struct Window {
 pub(crate) struct Attempt {
     window: Arc<Window>,
     is_refunded: bool,
+    _open: Permit<Option<IpAddr>>,
 }
 
 impl LoginAttempts {
-    /// None if the address has no attempts left. While the logins in progress could use up the limit, a further one waits for
-    /// their results. Parallel guesses are therefore bounded too, and parallel valid logins are not refused.
-    pub(crate) async fn start(&self, address: Option<IpAddr>, now: Instant) -> Option<Attempt> {
-        let window = self.window_of(address, now);
-        window.remaining.acquire().await.ok()?.forget();
-        Some(Attempt { window, is_refunded: false })
+    /// While the logins in progress could use up the address's limit, a further one waits for their results. Parallel guesses are
+    /// therefore bounded too, and parallel valid logins are not refused.
+    pub(crate) async fn start(&self, address: Option<IpAddr>, now: Instant) -> Result<Attempt, Error> {
+        let busy = |what| Error::new(Code::Busy, what).remedy("wait a minute, and try again");
+        let crowded = || busy("too many logins are in progress");
+        let (open, window) = (self.open.take(&address).ok_or_else(crowded)?, self.window_of(address, now));
+        tokio::time::timeout(MAX_LOGIN_WAIT, window.remaining.acquire())
+            .await
+            .map_err(|_| crowded())?
+            .map_err(|_| busy("too many failed logins from this address"))?
+            .forget();
+        Ok(Attempt { window, is_refunded: false, _open: open })
     }
 
     fn window_of(&self, address: Option<IpAddr>, now: Instant) -> Arc<Window> {
-        let mut all = self.0.lock().expect("the lock is not poisoned");
+        let mut all = self.windows.lock().expect("the lock is not poisoned");
         all.retain(|_, it| now < it.since + LOGIN_WINDOW);
         let address = address.filter(|_| all.len() < MAX_TRACKED_ADDRESSES || all.contains_key(&address));
         let new = || Window { since: now, remaining: Semaphore::new(MAX_FAILED_LOGINS), failed: 0.into() };
@@ -133,14 +153,14 @@ mod tests {
         assert!(quota.take(&"a").is_some());
     }
 
-    /// Starts 50 logins at once, of which each takes a second, and returns how many were not refused.
+    /// Starts 50 logins at once, of which each takes 100 ms, and returns how many were not refused.
     async fn admitted(attempts: &Arc<LoginAttempts>, address: &str, now: Instant, are_valid: bool) -> usize {
         let mut logins = tokio::task::JoinSet::new();
         for _ in 0..50 {
             let (attempts, address) = (attempts.clone(), address.parse().ok());
             logins.spawn(async move {
-                let attempt = attempts.start(address, now).await?;
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                let attempt = attempts.start(address, now).await.ok()?;
+                tokio::time::sleep(Duration::from_millis(100)).await;
                 if are_valid {
                     attempt.refund();
                 }
@@ -167,5 +187,21 @@ mod tests {
         }
         assert_eq!(admitted(&attempts, "10.0.0.1", now, true).await, 50);
         assert_eq!(admitted(&attempts, "10.0.0.1", now, false).await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn logins_that_hang_hold_only_a_short_queue_for_a_short_time() {
+        let (attempts, began) = (Arc::<LoginAttempts>::default(), tokio::time::Instant::now());
+        let mut logins = tokio::task::JoinSet::new();
+        for _ in 0..MAX_LOGINS_PER_ADDRESS + 5 {
+            let attempts = attempts.clone();
+            logins.spawn(
+                async move { attempts.start(None, began.into_std()).await.map_err(|_| began.elapsed()) },
+            );
+        }
+        let results = logins.join_all().await;
+        let refused_after = |time| results.iter().filter(|it| it.as_ref().err() == Some(&time)).count();
+        assert_eq!(refused_after(Duration::ZERO), 5);
+        assert_eq!(refused_after(MAX_LOGIN_WAIT), MAX_LOGINS_PER_ADDRESS - MAX_FAILED_LOGINS);
     }
 }
