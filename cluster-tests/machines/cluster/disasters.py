@@ -134,7 +134,11 @@ def undelete(cluster):
     ensure_backups(cluster)
     kept, name = plant(cluster), back_up(cluster)["name"]
     LAPTOP.show(*cluster.deletion)
-    LAPTOP.show(*command(cluster, "restore", "--yes", f"--from={name}"))
+    read_only = f"INFRAKIT_BACKUP_ACCESS_KEY_ID={storage.READ_ONLY_KEY_ID}"
+    restored = LAPTOP.show("env", read_only, *command(cluster, "restore", "--yes", f"--from={name}"))
+    check("cannot back up the restored cluster" in restored, "a restore with a read-only key has not warned")
+    LAPTOP.show(*command(cluster, "update-credentials"))
+    back_up(cluster)
     check_marks(cluster, kept)
     until("the cluster is whole", cluster.check_whole, 180, 3)
     return "a deleted cluster is back, with a new network"

@@ -12,6 +12,7 @@ from support import until
 from topology import INTERNET, STATE
 
 ENDPOINT, BUCKET, KEY_ID, SECRET = f"http://{INTERNET}:8333", "backups", "dummy-backup-id", "dummy-backup-secret"
+READ_ONLY_KEY_ID = "dummy-reader-id"
 # The space and the plus sign have to be encoded in paths, queries and signatures.
 PREFIX = "our clusters+/"
 S3 = boto3.client(
@@ -36,8 +37,9 @@ def start():
     directory = STATE / "storage"
     if not directory.exists():
         directory.mkdir()
-        identity = {"name": "lab", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin"]}
-        (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        keys = {KEY_ID: ["Admin"], READ_ONLY_KEY_ID: ["Read", "List"]}
+        identities = [{"name": it, "credentials": [{"accessKey": it, "secretKey": SECRET}], "actions": keys[it]} for it in keys]
+        (directory / "s3.json").write_text(json.dumps({"identities": identities}))
         options = ["-dir=.", "-ip=127.0.0.1", "-volume.max=50", "-master.telemetry=false", "-s3", f"-s3.ip.bind={INTERNET}"]
         options += ["-s3.config=s3.json", "-s3.port.iceberg=0"]
         # Its sockets have fixed names in /tmp.

@@ -277,7 +277,15 @@ impl Creation {
         // After a restore too: if it went back to an earlier backup, the latest one has the data that the operator discarded.
         if applied.cluster.backups.is_some() {
             steps.waits("taking a backup", "");
-            steps.done(&backups::describe(&backups::take_on(&session.remote).await?));
+            match backups::take_on(&session.remote).await {
+                Ok(taken) => steps.done(&backups::describe(&taken)),
+                // The restore has succeeded, and a script that repeated it would destroy the new control plane.
+                Err(failure) if backup.is_some() => report::warn(&format!(
+                    "cannot back up the restored cluster, so the latest backup may have other data: {}; repair the storage, and run `infrakit cluster backup {}`",
+                    failure.cause, file.path
+                )),
+                Err(failure) => return Err(failure),
+            }
         }
         Ok(commands)
     }
