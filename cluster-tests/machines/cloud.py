@@ -7,12 +7,14 @@ import subprocess
 import time
 from pathlib import Path
 
+from clusters import ADDRESSES
 from mirror import STATE, start_mirror
 
 os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"
 from moto.core.responses import ActionResult
 from moto.ec2 import ec2_backends
 from moto.ec2.models.instances import Instance
+from moto.ec2.models.subnets import Subnet
 from moto.ec2.responses import EC2Response
 from moto.server import ThreadedMotoServer
 
@@ -25,6 +27,13 @@ def terminate(self, original=Instance.terminate):
     return original(self)
 
 
+def assign_address(self, instance, original=Subnet.get_available_subnet_ip):
+    """Skips the control plane's fixed addresses, like the subnet CIDR reservations that moto lacks."""
+    while (address := original(self, instance)) in ADDRESSES:
+        del self._subnet_ips[address]
+    return address
+
+
 def get_console_output(self):
     instance = self._get_param("InstanceId")
     log = STATE / instance / "upper/var/log/cloud-init-output.log"
@@ -33,6 +42,7 @@ def get_console_output(self):
 
 
 EC2Response.get_console_output = get_console_output
+Subnet.get_available_subnet_ip = assign_address
 Instance.terminate = terminate
 Instance.start = lambda self, original=Instance.start: self._state if self.state == "terminated" else original(self)  # moto would revive it
 Instance.reboot = lambda self: states.pop(self.id, None)
