@@ -20,7 +20,8 @@ need_qemu() { # further programs
         [ -z "${CI:-}" ] || release=/$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
         apt-get update -qq
         DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends ${CI:+--allow-downgrades} \
-            "$system" "qemu-utils$release" libvirt-daemon libvirt-daemon-driver-qemu >/dev/null
+            "$system" "qemu-utils$release" libvirt-daemon libvirt-daemon-driver-qemu >/dev/null \
+            || cannot_run "apt cannot install $system; if qemu-utils is a newer version, install both from the same release"
     fi
     type "${programs[@]}" >/dev/null 2>&1 || cannot_run "needs ${programs[*]}"
 }
