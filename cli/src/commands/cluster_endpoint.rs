@@ -1,5 +1,6 @@
 //! Keeps kubectl and Docker connected while certificates expire and machines are replaced. They run `cluster refresh` for each command.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use api::{Client, proto as pb};
@@ -45,6 +46,21 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
 
 pub(crate) async fn is_listening(address: &str) -> bool {
     matches!(tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await, Ok(Ok(_)))
+}
+
+/// Whether a firewall is in the way. A refused connection proves that only if a server listens there, which may just be restarting.
+pub(crate) async fn is_blocked(
+    address: &str,
+    has_server: impl Future<Output = Result<bool, Failure>>,
+) -> Result<bool, Failure> {
+    Ok(match tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await {
+        Ok(Ok(_)) => false,
+        // The server may have started since the first attempt.
+        Ok(Err(it)) if it.kind() == ErrorKind::ConnectionRefused => {
+            has_server.await? && !is_listening(address).await
+        }
+        _ => true,
+    })
 }
 
 /// The address of the APIs' load balancer, if the cluster has one.
@@ -201,5 +217,30 @@ pub(crate) async fn run(name: &str) -> Result<(), Failure> {
         Ok(())
     } else {
         output::raw(endpoint.exec_credential().to_string().as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_whose_server_restarts_is_not_taken_for_a_blocked_one() {
+        // Until it listens, it refuses connections.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap().to_string();
+        assert!(!is_blocked(&address, async { Ok(false) }).await.unwrap());
+        assert!(
+            is_blocked(&address, async { Ok(true) }).await.unwrap(),
+            "a firewall may refuse connections too"
+        );
+        let mut server = None;
+        let starts_meanwhile = async {
+            server = Some(socket.listen(1).unwrap());
+            Ok(true)
+        };
+        assert!(!is_blocked(&address, starts_meanwhile).await.unwrap());
+        assert!(server.is_some());
     }
 }

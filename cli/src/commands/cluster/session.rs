@@ -17,7 +17,7 @@ use crate::commands::cluster_access::home::{self, Phase, Record, is_drill};
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
 use crate::commands::cluster_access::ssh::{Remote, cannot_start};
 use crate::commands::cluster_backup::credentials::save_key;
-use crate::commands::cluster_endpoint::{self, host_and_port, is_listening};
+use crate::commands::cluster_endpoint::{self, host_and_port, is_blocked, is_listening};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::contexts::{self, Context, ManagedCluster};
 use crate::report::{self, Failure};
@@ -61,6 +61,13 @@ pub(super) async fn forward(remote: &Remote, ports: &[(u16, String)]) -> Result<
         }
     }
     Ok(child)
+}
+
+/// Whether a program on the machine listens on this port. The kernel's table has no peer and the state 0A for such a socket.
+async fn has_server(remote: &Remote, port: u16) -> Result<bool, Failure> {
+    let script =
+        format!("if grep -qs ':{port:04X} 0*:0000 0A' /proc/net/tcp /proc/net/tcp6; then echo listens; fi");
+    Ok(remote.run(&script).await?.lines().last() == Some("listens"))
 }
 
 /// A new admin login.
@@ -108,7 +115,8 @@ impl Session {
             .iter()
             .filter(|it| **it == MANAGER_PORT || !file.blueprint.features().firewall)
         {
-            is_direct = is_direct && is_listening(&host_and_port(&remote.login.address, *port)).await;
+            let address = host_and_port(&remote.login.address, *port);
+            is_direct = is_direct && !is_blocked(&address, has_server(&remote, *port)).await?;
         }
         let (address, tunnel) = if is_direct {
             (host_and_port(&remote.login.address, MANAGER_PORT), None)
