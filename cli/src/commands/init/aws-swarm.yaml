@@ -10,6 +10,7 @@ metadata:
 properties:
   Allocation:
     # The private addresses of the managers, one in each subnet. A replacement gets the address of its predecessor.
+    # Reserve them with subnet CIDR reservations, or AWS may give one to a worker.
     LogicalIDs: [10.0.1.11, 10.0.2.11, 10.0.3.11]
   Instance:
     Plugin: aws/ec2-instance
