@@ -90,7 +90,7 @@ suite_cluster_disasters() {
 }
 
 suite_cluster_upkeep() {
-    cluster_trials ssh kubernetes 1+1 doctor add-ons dead-webhook delete
+    cluster_trials ssh kubernetes 1+1 doctor add-ons only-ssh dead-webhook delete
     cluster_trials ssh swarm 1+1 max-age doctor delete
 }
 

@@ -48,18 +48,21 @@ pub(crate) async fn is_listening(address: &str) -> bool {
     matches!(tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
-/// Whether a firewall is in the way. A refused connection proves that only if a server listens there, which may just be restarting.
+/// Whether a firewall is in the way. Returns `None` if the connection is refused while no server listens, because a firewall and
+/// the machine itself refuse in the same way.
 pub(crate) async fn is_blocked(
     address: &str,
     has_server: impl Future<Output = Result<bool, Failure>>,
-) -> Result<bool, Failure> {
+) -> Result<Option<bool>, Failure> {
+    if is_listening(address).await {
+        return Ok(Some(false));
+    }
+    let has_server = has_server.await?;
+    // The server may have started since the first attempt, or a packet may have been lost.
     Ok(match tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await {
-        Ok(Ok(_)) => false,
-        // The server may have started since the first attempt.
-        Ok(Err(it)) if it.kind() == ErrorKind::ConnectionRefused => {
-            has_server.await? && !is_listening(address).await
-        }
-        _ => true,
+        Ok(Ok(_)) => Some(false),
+        Ok(Err(it)) if it.kind() == ErrorKind::ConnectionRefused && !has_server => None,
+        _ => Some(true),
     })
 }
 
@@ -230,9 +233,10 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = socket.local_addr().unwrap().to_string();
-        assert!(!is_blocked(&address, async { Ok(false) }).await.unwrap());
-        assert!(
+        assert_eq!(is_blocked(&address, async { Ok(false) }).await.unwrap(), None);
+        assert_eq!(
             is_blocked(&address, async { Ok(true) }).await.unwrap(),
+            Some(true),
             "a firewall may refuse connections too"
         );
         let mut server = None;
@@ -240,7 +244,7 @@ mod tests {
             server = Some(socket.listen(1).unwrap());
             Ok(true)
         };
-        assert!(!is_blocked(&address, starts_meanwhile).await.unwrap());
+        assert_eq!(is_blocked(&address, starts_meanwhile).await.unwrap(), Some(false));
         assert!(server.is_some());
     }
 }

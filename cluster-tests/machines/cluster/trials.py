@@ -16,6 +16,7 @@ from cloud_controller import cloud_controller
 from kills import kills
 from many_workers import many_workers
 from new_program import new_program
+from only_ssh import only_ssh
 from subject import ACCOUNT, Cluster, on
 from support import say
 from topology import STATE
@@ -24,7 +25,7 @@ ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything
 ALL += [life.versus_script, cloud_controller, kills, many_workers, new_program]
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
-ALL += [disasters.named_survivor]
+ALL += [disasters.named_survivor, only_ssh]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 

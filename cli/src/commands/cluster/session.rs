@@ -110,13 +110,16 @@ impl Session {
         let token: JoinToken =
             output.lines().last().unwrap_or_default().parse().map_err(|why: String| Failure::new(why))?;
         let mut is_direct = remote.login.jump.is_none();
+        // If a probe cannot tell, the choice of the last login stands.
+        let had_tunnel = Record::load(&file.name).is_ok_and(|it| it.tunnel.is_some());
         // A firewall that InfraKit has created opens the ports together, and an API server may only be restarting.
         for port in api_ports(&file.cluster)
             .iter()
             .filter(|it| **it == MANAGER_PORT || !file.blueprint.features().firewall)
         {
             let address = host_and_port(&remote.login.address, *port);
-            is_direct = is_direct && !is_blocked(&address, has_server(&remote, *port)).await?;
+            is_direct =
+                is_direct && !is_blocked(&address, has_server(&remote, *port)).await?.unwrap_or(had_tunnel);
         }
         let (address, tunnel) = if is_direct {
             (host_and_port(&remote.login.address, MANAGER_PORT), None)
