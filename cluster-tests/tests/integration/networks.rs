@@ -254,17 +254,16 @@ async fn a_survivor_without_a_quorum_says_what_it_knows_and_what_is_missing() {
     let dead: Vec<usize> = (0..3).filter(|i| *i != survivor).collect();
     dead.iter().for_each(|i| cluster.kill(*i));
     let [name, first, second] = [survivor, dead[0], dead[1]].map(|i| format!("m{}", i + 1));
-    until("its log says so", async || cluster.manager(survivor).log().contains("no leader").then_some(()))
-        .await;
+    let warning = "1 of 3 voters are reachable, and a quorum needs 2";
+    until("its log says so", async || cluster.manager(survivor).log().contains(warning).then_some(())).await;
     let log = cluster.manager(survivor).log();
-    assert!(log.contains("1 of 3 voters are reachable, but 2 are needed"), "{log}");
     assert!(log.contains(&format!("{first} ({})", cluster.address(dead[0]))), "{log}");
     assert!(log.contains("infrakit recover"), "{log}");
     for command in [&["status"][..], &["node", "ls"], &["doctor"]] {
         let output = cluster.run(command, b"");
         let told = said(&output);
         assert_eq!(output.status.code(), Some(1), "{command:?}: {told}");
-        assert!(told.contains("1 of 3 voters are reachable, and a quorum needs 2"), "{command:?}: {told}");
+        assert!(told.contains(warning), "{command:?}: {told}");
         assert!(told.contains("infrakit recover"), "{command:?}: {told}");
         for missing in [&first, &second] {
             assert!(told.contains(missing.as_str()), "{command:?} names {missing}: {told}");

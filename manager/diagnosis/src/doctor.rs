@@ -10,7 +10,7 @@ use std::time::Duration;
 use api::proto::Finding;
 use api::{Client, proto as pb};
 
-use crate::phrases::{NO_LEADER, describe_outage, describe_strays, remedy_for_strays, without_slot};
+use crate::phrases::{describe_outage, describe_strays, remedy_for_outage, remedy_for_strays, without_slot};
 use crate::reads;
 use finding::{bad, good, of_check, of_flavors, reported, warning};
 use owners::Owners;
@@ -39,7 +39,7 @@ fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     let reached = voters.iter().filter(|node| node.status == "Reachable").count();
     let borne = reached.saturating_sub(voters.len() / 2 + 1);
     if let Some(outage) = &status.outage {
-        findings.push(bad(describe_outage(outage), NO_LEADER));
+        findings.push(bad(describe_outage(outage), remedy_for_outage(outage)));
         for node in status.nodes.iter().filter(|node| node.status != "Reachable") {
             let since = node.last_ack_ms.unwrap_or_default() / 1000;
             let what = format!("manager `{}` at {} has not responded for {since} s", node.name, node.address);

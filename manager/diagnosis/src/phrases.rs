@@ -32,21 +32,32 @@ pub fn without_slot(message: &str) -> String {
     shortened.unwrap_or_else(|| message.to_owned())
 }
 
-/// For how long there has been no leader, and what is missing for one.
-pub fn describe_outage(outage: &pb::Outage) -> String {
-    format!(
-        "no leader for {} s: {} of {} voters are reachable, and a quorum needs {}",
-        outage.for_ms / 1000,
-        outage.reached,
-        outage.voters,
-        outage.needed
-    )
+/// Whether enough voters are reachable to elect a leader.
+pub fn has_quorum(outage: &pb::Outage) -> bool {
+    outage.reached >= outage.needed
 }
 
-/// What to do without a leader.
-pub const NO_LEADER: &str = "restart the missing managers with their usual commands; if a majority \
-    is permanently lost, run `infrakit recover` on a surviving manager's data directory. If the lost machines also ran \
-    a Kubernetes control plane, repair etcd first: see \"Recover from a lost quorum\" in docs/kubernetes.md";
+/// How long the cluster has had no leader, and whether it lacks a quorum.
+pub fn describe_outage(outage: &pb::Outage) -> String {
+    let pb::Outage { for_ms, voters, reached, needed } = outage;
+    let verdict = match has_quorum(outage) {
+        true => "which is enough to elect one".to_owned(),
+        false => format!("and a quorum needs {needed}"),
+    };
+    format!("no leader for {} s: {reached} of {voters} voters are reachable, {verdict}", for_ms / 1000)
+}
+
+/// What to do without a leader. A recovery can lose data, so it is suggested only if the quorum is lost.
+pub fn remedy_for_outage(outage: &pb::Outage) -> &'static str {
+    if has_quorum(outage) {
+        return "wait for the election. If it does not end, look for a slow disk or an overloaded host, and \
+                check that every manager reaches the others' `advertise` addresses";
+    }
+    "restart the missing managers with their usual commands, and pass their addresses with --peers if they have \
+     moved. If a majority is permanently lost, run `infrakit recover` on a surviving manager's data directory. If \
+     the lost machines also ran a Kubernetes control plane, repair etcd first: see \"Recover from a lost quorum\" \
+     in docs/kubernetes.md"
+}
 
 #[cfg(test)]
 mod tests {
@@ -58,5 +69,18 @@ mod tests {
         assert_eq!(without_slot("Instance a in slot 10 is starting."), "Instance a is starting.");
         let quoted = "Plugin `a` is unreachable: the disk in slot 2 failed.";
         assert_eq!(without_slot(quoted), quoted);
+    }
+
+    #[test]
+    fn a_recovery_is_suggested_only_without_a_quorum() {
+        for (reached, voters, needed, is_lost) in
+            [(1, 3, 2, true), (2, 3, 2, false), (3, 3, 2, false), (2, 4, 3, true), (1, 1, 1, false)]
+        {
+            let outage = pb::Outage { for_ms: 4000, voters, reached, needed };
+            let text = format!("{}; {}", describe_outage(&outage), remedy_for_outage(&outage));
+            for phrase in ["a quorum needs", "missing managers", "infrakit recover"] {
+                assert_eq!(text.contains(phrase), is_lost, "{text}");
+            }
+        }
     }
 }

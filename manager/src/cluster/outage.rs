@@ -1,4 +1,4 @@
-//! Detects that the cluster has no leader, reports it once, and finds out which managers are unreachable.
+//! Detects that the cluster has no leader, reports it, and finds out which managers are unreachable.
 //!
 //! Without a quorum, a manager can answer a status request from this local knowledge. The reply is marked as
 //! an outage.
@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::Subject;
+use api::proto as pb;
 use api::tls;
+use diagnosis::phrases::{describe_outage, has_quorum, remedy_for_outage};
 use futures_util::future::join_all;
 use model::failpoints::{Protection, is_left_out};
 use model::quorum::majority;
@@ -35,6 +37,19 @@ pub(crate) struct Outage {
     pub(crate) missing: BTreeMap<NodeId, Instant>,
 }
 
+impl Outage {
+    /// The outage's duration, and the numbers of voters that exist, are reachable and are needed.
+    pub(crate) fn summary(&self, members: &[MemberStatus]) -> pb::Outage {
+        let voters = || members.iter().filter(|member| member.voter);
+        pb::Outage {
+            for_ms: self.since.elapsed().as_millis() as u64,
+            voters: voters().count() as u32,
+            reached: voters().filter(|voter| !self.missing.contains_key(&voter.node)).count() as u32,
+            needed: majority(voters().count()) as u32,
+        }
+    }
+}
+
 /// Whether a leader leads whom a majority follows, as far as this manager knows.
 fn is_led(replica: &Replica) -> bool {
     match *replica.watch_role().borrow() {
@@ -54,6 +69,8 @@ pub(crate) async fn keep(
     outages: watch::Sender<Option<Outage>>,
 ) {
     let mut present: Option<Outage> = None;
+    // An outage is logged at most twice: once with a quorum, and once without.
+    let mut warned = BTreeSet::new();
     let mut foreign = BTreeSet::new();
     let mut found_checked = Instant::now();
     loop {
@@ -64,6 +81,7 @@ pub(crate) async fn keep(
         }
         let members = replica.members();
         if is_led(&replica) || members.is_empty() {
+            warned.clear();
             let told = outages.send_replace(None).is_some();
             if let Some(outage) = present.take().filter(|_| told) {
                 let state = replica.published().state;
@@ -87,19 +105,15 @@ pub(crate) async fn keep(
             );
             replica.expel(why);
         }
-        // An election takes less: only what lasts longer is told. And one may have ended meanwhile.
+        // A normal election is not reported, and one may have ended during the probes above.
         if since.elapsed() < replica.patience() || is_led(&replica) {
             continue;
         }
-        let (voters, reached, needed) = votes(&members, &outage);
+        let summary = outage.summary(&members);
         let missing = describe(&replica.published().state, &members, &outage);
-        if outages.send_replace(Some(outage)).is_none() {
-            tracing::warn!(
-                missing,
-                "no leader: {reached} of {voters} voters are reachable, but {needed} are needed; start \
-                 the missing managers, pass their addresses with --peers if they have moved, or see \
-                 `infrakit recover` if a majority is permanently lost"
-            );
+        outages.send_replace(Some(outage));
+        if warned.insert(has_quorum(&summary)) {
+            tracing::warn!(missing, "{}; {}", describe_outage(&summary), remedy_for_outage(&summary));
         }
     }
 }
@@ -190,13 +204,6 @@ async fn missing(
         (!answers).then(|| (member.node, before.get(&member.node).copied().unwrap_or(began)))
     });
     join_all(asked).await.into_iter().flatten().collect()
-}
-
-/// How many voters there are, how many of them answer, and how many are needed.
-pub(crate) fn votes(members: &[MemberStatus], outage: &Outage) -> (usize, usize, usize) {
-    let voters = members.iter().filter(|member| member.voter).count();
-    let reached = members.iter().filter(|it| it.voter && !outage.missing.contains_key(&it.node)).count();
-    (voters, reached, majority(voters))
 }
 
 fn name(state: &State, node: NodeId) -> String {

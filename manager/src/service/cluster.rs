@@ -14,7 +14,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::forward::marked;
 use super::{Answered, Service};
-use crate::cluster::outage::{Outage, votes};
+use crate::cluster::outage::Outage;
 use crate::reachability::is_fresh;
 use crate::task;
 
@@ -160,15 +160,7 @@ impl Service {
             applied_index: published.index.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level: state.level,
-            outage: outage.map(|outage| {
-                let (voters, reached, needed) = votes(&members, outage);
-                pb::Outage {
-                    for_ms: outage.since.elapsed().as_millis() as u64,
-                    voters: voters as u32,
-                    reached: reached as u32,
-                    needed: needed as u32,
-                }
-            }),
+            outage: outage.map(|outage| outage.summary(&members)),
         }
     }
 
