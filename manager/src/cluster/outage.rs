@@ -39,13 +39,19 @@ pub(crate) struct Outage {
 
 impl Outage {
     /// The outage's duration, and the numbers of voters that exist, are reachable and are needed.
-    pub(crate) fn summary(&self, members: &[MemberStatus]) -> pb::Outage {
-        let voters = || members.iter().filter(|member| member.voter);
+    ///
+    /// While the voters change, an election needs a majority of each set, so the worse one is reported.
+    pub(crate) fn summary(&self, voter_sets: &[BTreeSet<NodeId>]) -> pb::Outage {
+        let counts = voter_sets.iter().map(|voters| {
+            (voters.len(), voters.iter().filter(|voter| !self.missing.contains_key(voter)).count())
+        });
+        let worst = counts.min_by_key(|&(voters, reached)| reached as i64 - majority(voters) as i64);
+        let (voters, reached) = worst.unwrap_or_default();
         pb::Outage {
             for_ms: self.since.elapsed().as_millis() as u64,
-            voters: voters().count() as u32,
-            reached: voters().filter(|voter| !self.missing.contains_key(&voter.node)).count() as u32,
-            needed: majority(voters().count()) as u32,
+            voters: voters as u32,
+            reached: reached as u32,
+            needed: majority(voters) as u32,
         }
     }
 }
@@ -69,8 +75,8 @@ pub(crate) async fn keep(
     outages: watch::Sender<Option<Outage>>,
 ) {
     let mut present: Option<Outage> = None;
-    // An outage is logged at most twice: once with a quorum, and once without.
-    let mut warned = BTreeSet::new();
+    // Whether a quorum was reachable at this outage's last warning. The advice depends on that.
+    let mut warned: Option<bool> = None;
     let mut foreign = BTreeSet::new();
     let mut found_checked = Instant::now();
     loop {
@@ -81,7 +87,7 @@ pub(crate) async fn keep(
         }
         let members = replica.members();
         if is_led(&replica) || members.is_empty() {
-            warned.clear();
+            warned = None;
             let told = outages.send_replace(None).is_some();
             if let Some(outage) = present.take().filter(|_| told) {
                 let state = replica.published().state;
@@ -109,10 +115,11 @@ pub(crate) async fn keep(
         if since.elapsed() < replica.patience() || is_led(&replica) {
             continue;
         }
-        let summary = outage.summary(&members);
+        let summary = outage.summary(&replica.voter_sets());
         let missing = describe(&replica.published().state, &members, &outage);
         outages.send_replace(Some(outage));
-        if warned.insert(has_quorum(&summary)) {
+        if warned != Some(has_quorum(&summary)) {
+            warned = Some(has_quorum(&summary));
             tracing::warn!(missing, "{}; {}", describe_outage(&summary), remedy_for_outage(&summary));
         }
     }
@@ -215,4 +222,24 @@ fn describe(state: &State, members: &[MemberStatus], outage: &Outage) -> String 
     let missing = members.iter().filter(|member| outage.missing.contains_key(&member.node));
     let all: Vec<String> = missing.map(|it| format!("{} ({})", name(state, it.node), it.address)).collect();
     if all.is_empty() { "none".into() } else { all.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quorum_needs_a_majority_of_each_set_of_voters() {
+        let since = Instant::now();
+        let outage = Outage { since, missing: BTreeMap::from([(NodeId(2), since)]) };
+        let counts = |sets: &[&[u64]]| {
+            let sets: Vec<_> = sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
+            let summary = outage.summary(&sets);
+            (summary.reached, summary.voters, has_quorum(&summary))
+        };
+        assert_eq!(counts(&[&[1, 2, 3]]), (2, 3, true));
+        assert_eq!(counts(&[&[1, 2, 3], &[1, 2]]), (1, 2, false));
+        assert_eq!(counts(&[&[1, 2], &[1, 2, 3]]), (1, 2, false));
+        assert_eq!(counts(&[]), (0, 0, false));
+    }
 }

@@ -160,7 +160,7 @@ impl Service {
             applied_index: published.index.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level: state.level,
-            outage: outage.map(|outage| outage.summary(&members)),
+            outage: outage.map(|outage| outage.summary(&self.replica.voter_sets())),
         }
     }
 
