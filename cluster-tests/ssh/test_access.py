@@ -29,6 +29,17 @@ def test_each_failure_has_its_own_error(take, tmp_path, error, through_jump):
         assert error in plugin.findings()[1]["What"]
 
 
+def test_a_timeout_behind_a_jump_host_is_recognised_under_nohup(take, tmp_path):
+    class UnderNohup(SshPlugin):
+        def command(self):
+            return ["nohup", *super().command()]
+
+    host, jump = take(2)
+    with host.unreachable(), UnderNohup(tmp_path, [host.declaration(jump=login(jump))]) as plugin:
+        with pytest.raises(PluginError, match="the connection timed out"):
+            plugin.provision()
+
+
 def test_a_host_behind_a_jump_host_with_pinned_keys_of_any_type(take, tmp_path):
     host, jump = take(2)
     rsa = host.sh("cat /etc/ssh/ssh_host_rsa_key.pub")

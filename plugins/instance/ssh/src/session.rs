@@ -7,6 +7,7 @@ use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process_group};
 use spi::NotMade;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
@@ -95,11 +96,12 @@ impl Connector {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .kill_on_drop(true)
+            .process_group(0)
             .spawn()
             .map_err(|it| HostFailure::Client(it.to_string()))?;
         let piped = "all three streams are piped";
         let mut session = Session {
+            group: child.id().and_then(|id| Pid::from_raw(id.cast_signed())),
             input: child.stdin.take().expect(piped),
             output: BufReader::new(child.stdout.take().expect(piped)),
             errors: tokio::spawn(read_errors(child.stderr.take().expect(piped))),
@@ -112,6 +114,8 @@ impl Connector {
 
 pub(crate) struct Session {
     child: Child,
+    /// The process group of `ssh` and its ProxyCommand, until it is killed.
+    group: Option<Pid>,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     errors: JoinHandle<String>,
@@ -135,11 +139,24 @@ impl Session {
             Ok(Err(error)) => error,
             Err(_) => return Err(HostFailure::TimedOut),
         };
-        let exit = async { (self.child.wait().await, (&mut self.errors).await) };
+        let exit = async {
+            let status = self.child.wait().await;
+            self.kill();
+            (status, (&mut self.errors).await)
+        };
         Err(match timeout(EXIT_TIMEOUT, exit).await {
             Ok((Ok(status), Ok(stderr))) => HostFailure::of_exit(status.code(), &stderr),
             _ => HostFailure::Disconnected(error.to_string()),
         })
+    }
+
+    /// `ssh` stops its ProxyCommand with SIGHUP, which is ignored under `nohup`. The command would then stay logged in to the jump
+    /// host, and keep the standard error open.
+    fn kill(&mut self) {
+        if let Some(group) = self.group.take() {
+            // The group may be empty by now.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
     }
 
     async fn exchange(&mut self, script: &str) -> io::Result<ShellReply> {
@@ -155,6 +172,12 @@ impl Session {
                 return Ok(ShellReply { is_success: status == b"0\n", text });
             }
         }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.kill();
     }
 }
 
