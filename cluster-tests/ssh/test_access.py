@@ -35,9 +35,9 @@ def test_a_timeout_behind_a_jump_host_is_recognised_under_nohup(take, tmp_path):
             return ["nohup", *super().command()]
 
     host, jump = take(2)
-    with host.unreachable(), UnderNohup(tmp_path, [host.declaration(jump=login(jump))]) as plugin:
-        with pytest.raises(PluginError, match="the connection timed out"):
-            plugin.provision()
+    plugin = UnderNohup(tmp_path, [host.declaration(jump=login(jump))])
+    with host.unreachable(), plugin, pytest.raises(PluginError, match="the connection timed out"):
+        plugin.provision()
 
 
 def test_a_host_behind_a_jump_host_with_pinned_keys_of_any_type(take, tmp_path):

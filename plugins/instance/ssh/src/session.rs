@@ -114,7 +114,7 @@ impl Connector {
 
 pub(crate) struct Session {
     child: Child,
-    /// The process group of `ssh` and its ProxyCommand, until it is killed.
+    /// The process group of `ssh` and its `ProxyCommand`, until it is killed.
     group: Option<Pid>,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
@@ -150,7 +150,7 @@ impl Session {
         })
     }
 
-    /// `ssh` stops its ProxyCommand with SIGHUP, which is ignored under `nohup`. The command would then stay logged in to the jump
+    /// `ssh` stops its `ProxyCommand` with SIGHUP, which is ignored under `nohup`. The command would then stay logged in to the jump
     /// host, and keep the standard error open.
     fn kill(&mut self) {
         if let Some(group) = self.group.take() {
