@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use spi::Class;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -96,8 +96,7 @@ impl<'a> Runner<'a> {
     pub async fn run(self, command: &mut Command) -> Result<Output, RunError> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         let mut child = command.spawn().map_err(RunError::NotStarted)?;
-        let group =
-            KillOnDrop(child.id().filter(|_| self.kills).and_then(|id| Pid::from_raw(id.cast_signed())));
+        let group = self.kills.then(|| KillOnDrop::group_of(&child));
         let piped = "all three streams are piped";
         let (mut stdin, input) = (child.stdin.take().expect(piped), self.input.to_owned());
         // A program need not read its input, so the result does not matter.
@@ -121,7 +120,15 @@ impl<'a> Runner<'a> {
     }
 }
 
-struct KillOnDrop(Option<Pid>);
+/// Kills a process group when it is dropped.
+pub struct KillOnDrop(Option<Pid>);
+
+impl KillOnDrop {
+    /// The child must have been started with `process_group(0)`.
+    pub fn group_of(child: &Child) -> Self {
+        Self(child.id().and_then(|id| Pid::from_raw(id.cast_signed())))
+    }
+}
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {

@@ -7,7 +7,7 @@ use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use kit::process::KillOnDrop;
 use spi::NotMade;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
@@ -101,7 +101,7 @@ impl Connector {
             .map_err(|it| HostFailure::Client(it.to_string()))?;
         let piped = "all three streams are piped";
         let mut session = Session {
-            group: child.id().and_then(|id| Pid::from_raw(id.cast_signed())),
+            group: Some(KillOnDrop::group_of(&child)),
             input: child.stdin.take().expect(piped),
             output: BufReader::new(child.stdout.take().expect(piped)),
             errors: tokio::spawn(read_errors(child.stderr.take().expect(piped))),
@@ -114,8 +114,9 @@ impl Connector {
 
 pub(crate) struct Session {
     child: Child,
-    /// The process group of `ssh` and its `ProxyCommand`, until it is killed.
-    group: Option<Pid>,
+    /// `ssh` stops its `ProxyCommand` with SIGHUP, which is ignored under `nohup`. Unless the whole group is killed, the command
+    /// then stays logged in to the jump host, and keeps the standard error open.
+    group: Option<KillOnDrop>,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     errors: JoinHandle<String>,
@@ -141,22 +142,13 @@ impl Session {
         };
         let exit = async {
             let status = self.child.wait().await;
-            self.kill();
+            drop(self.group.take());
             (status, (&mut self.errors).await)
         };
         Err(match timeout(EXIT_TIMEOUT, exit).await {
             Ok((Ok(status), Ok(stderr))) => HostFailure::of_exit(status.code(), &stderr),
             _ => HostFailure::Disconnected(error.to_string()),
         })
-    }
-
-    /// `ssh` stops its `ProxyCommand` with SIGHUP, which is ignored under `nohup`. The command would then stay logged in to the jump
-    /// host, and keep the standard error open.
-    fn kill(&mut self) {
-        if let Some(group) = self.group.take() {
-            // The group may be empty by now.
-            let _ = kill_process_group(group, Signal::KILL);
-        }
     }
 
     async fn exchange(&mut self, script: &str) -> io::Result<ShellReply> {
@@ -172,12 +164,6 @@ impl Session {
                 return Ok(ShellReply { is_success: status == b"0\n", text });
             }
         }
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
