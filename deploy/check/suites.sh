@@ -15,7 +15,7 @@ suite() { # name, lane, system packages, tools
 suite lint              cargo   'shellcheck python3-venv' 'cargo-deny linters'
 suite doctests          cargo
 suite simulation        sim
-suite tests             rust    'faketime bsdutils'
+suite tests             rust    'faketime bsdutils openssh-client'
 suite cloud-plugins     scripts 'python3-venv openssl openssh-client' vendor-sdks
 suite docs              scripts python3-venv vendor-sdks
 suite installer         scripts 'python3-venv openssl xz-utils' vendor-sdks

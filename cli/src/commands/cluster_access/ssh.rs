@@ -2,7 +2,8 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::pin::pin;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use blueprint::{Blueprint, Cluster, SshLogin, public_address};
@@ -12,8 +13,8 @@ use spi::Location;
 use spi::boot::ADMIN_USER;
 use tempfile::NamedTempFile;
 use template::shell_quote;
-use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
 
 use super::home::{self, cannot_use};
 use crate::report::{self, Failure};
@@ -27,6 +28,8 @@ const OPTIONS: &str = "ConnectTimeout 8\nServerAliveInterval 10\nPreferredAuthen
 const NO_CONNECTION: i32 = 255;
 /// Longer than a backup, and than an upload over a slow line.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(7200);
+/// How long the standard error is read after `ssh` has exited.
+const STDERR_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Input<'a> = LocalBoxStream<'a, Result<Vec<u8>, Failure>>;
 
@@ -233,7 +236,7 @@ impl Remote {
             {}
             Ok::<_, Failure>(())
         };
-        let output = async { child.wait_with_output().await.map_err(cannot_start) };
+        let output = async { output_of(child).await.map_err(cannot_start) };
         let failed = || Failure::new(format!("a command failed on {address}"));
         let both = tokio::time::timeout(COMMAND_TIMEOUT, async { tokio::try_join!(write, output) });
         let ((), output) = both.await.map_err(|_| failed().cause("it timed out"))??;
@@ -248,5 +251,44 @@ impl Remote {
                 .exit(report::UNREACHABLE)),
             _ => Err(failed().cause(cause)),
         }
+    }
+}
+
+/// Like `wait_with_output`, but the standard error need not end. `ssh` shares it with its proxy, which it stops with SIGHUP, so under
+/// `nohup` the proxy keeps it open. A process group of its own would cut the proxy off from the terminal.
+async fn output_of(mut child: Child) -> std::io::Result<Output> {
+    let (mut output, mut errors) = child.stdout.take().zip(child.stderr.take()).expect("both are piped");
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let status = {
+        let mut read_errors = pin!(errors.read_to_end(&mut stderr));
+        let mut exit = pin!(async { tokio::try_join!(child.wait(), output.read_to_end(&mut stdout)) });
+        let (status, _) = tokio::select! {
+            _ = &mut read_errors => exit.await?,
+            exited = &mut exit => {
+                let _ = tokio::time::timeout(STDERR_TIMEOUT, read_errors).await;
+                exited?
+            }
+        };
+        status
+    };
+    Ok(Output { status, stdout, stderr })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_proxy_that_outlives_ssh_does_not_delay_the_failure() {
+        let mut config = NamedTempFile::new().unwrap();
+        let proxy = format!("nohup sh -c 'while [ -e {} ]; do sleep 0.1; done'", config.path().display());
+        writeln!(config, "ConnectTimeout 1\nProxyCommand {proxy}").unwrap();
+        let (address, user) = ("127.0.0.1".to_owned(), "root".to_owned());
+        let remote =
+            Remote { login: SshLogin { address, port: 22, user, host_key: None, jump: None }, config };
+        let result = tokio::time::timeout(Duration::from_secs(60), remote.run(":")).await;
+        let failure = result.expect("the command ends before its proxy").unwrap_err();
+        assert_eq!(failure.exit, report::UNREACHABLE);
+        assert!(failure.cause.contains("timed out"), "{failure:?}");
     }
 }
