@@ -139,7 +139,7 @@ impl Service {
         }
         if !absent.is_empty() && !allow_missing {
             return Err(Error::new(Code::PluginUnavailable, joined(absent))
-                .remedy("start the plugin, or pass --allow-missing-plugins; nothing was changed"));
+                .remedy("start the plugin if it is not running and try again, or pass --allow-missing-plugins; nothing was changed"));
         }
         Ok(changes)
     }
