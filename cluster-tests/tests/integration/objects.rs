@@ -11,6 +11,7 @@ mod ingress;
 mod observers;
 mod proxies;
 mod prune;
+mod references;
 mod replacement;
 mod routes;
 mod takeover;

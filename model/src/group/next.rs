@@ -59,6 +59,7 @@ impl Next<'_> {
             } => format!("rollout abort {group}"),
             Wait::Rollout { .. } => format!("rollout resume {group}"),
             Wait::Canary { until: None, .. } => format!("rollout promote {group}"),
+            Wait::Validation { resource: Some(key), .. } => format!("why {}", key.path()),
             Wait::Plugin { .. } | Wait::Validation { .. } => "plugin ls".to_owned(),
             // Only the provider knows whether the instance exists.
             Wait::Operator { .. } | Wait::DataMissing { .. } => {
@@ -144,8 +145,9 @@ mod tests {
 
     #[test]
     fn no_replacement_is_suggested_while_none_can_happen() {
+        let rejected = Wait::Validation { message: String::new(), was_accepted: true, resource: None };
         for (cause, command) in [
-            (Wait::Validation { message: String::new(), was_accepted: true }, "infrakit plugin ls"),
+            (rejected, "infrakit plugin ls"),
             (Wait::Paused { since: Timestamp(0), by: String::new() }, "infrakit group resume web"),
         ] {
             let next = Next { group: &"web".into(), plugin: &"simulator".into(), waits: &[cause] };

@@ -59,10 +59,7 @@ pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
         return planner.into_paused_plan(Wait::NewerThanBackup { instance });
     }
     match group.lifecycle {
-        Lifecycle::PendingValidation => {
-            let message = observed.unaccepted.clone();
-            planner.plan.waits.push(Wait::Validation { message, was_accepted: false });
-        }
+        Lifecycle::PendingValidation => planner.plan.waits.push(Wait::for_validation(observed, false)),
         Lifecycle::Managed => planner.manage(),
         Lifecycle::Destroying => planner.destroy_all(),
         Lifecycle::Releasing => {
@@ -100,15 +97,13 @@ impl Planner<'_> {
         if let Some(resource) = self.observed.bounds.missing_resource.clone() {
             self.plan.waits.insert(0, Wait::ResourceMissing { resource });
         } else if self.group.rollout.unvalidated {
-            let message = self.observed.unaccepted.clone();
-            self.plan.waits.insert(0, Wait::Validation { message, was_accepted: false });
+            self.plan.waits.insert(0, Wait::for_validation(self.observed, false));
             if self.plan.stop_first.is_none() {
                 self.remediate();
             }
         } else if !self.observed.unaccepted.is_empty() {
             // A member that is destroyed now would get no successor.
-            let message = self.observed.unaccepted.clone();
-            self.plan.waits.insert(0, Wait::Validation { message, was_accepted: true });
+            self.plan.waits.insert(0, Wait::for_validation(self.observed, true));
         } else if self.plan.stop_first.is_none() {
             self.roll_out();
             self.update();

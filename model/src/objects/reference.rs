@@ -66,7 +66,7 @@ impl Reference {
                 }
             }),
         };
-        let missing = || format!("`{self}` has no value: the plugin does not report `{}`", self.path);
+        let missing = || format!("waiting for `{self}`, but the plugin does not report `{}`", self.path);
         Some(value.clone()).filter(|it| !is_missing(it)).ok_or_else(missing)
     }
 }

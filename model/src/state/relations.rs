@@ -231,6 +231,24 @@ impl State {
             None => Err(format!("waiting for `{}` of {}", reference.name, object.spec.key.path())),
         }
     }
+
+    /// The object of the first reference in a template that has no value yet, and why it has none.
+    pub fn unresolved_reference(&self, template: &Template) -> Option<(ObjectKey, String)> {
+        let (parts, mut seen) = ([&template.instance, &template.flavor], BTreeSet::new());
+        let mut references = parts
+            .iter()
+            .flat_map(|it| reference::all_in(it.properties.as_json()))
+            .filter(|it| self.level >= 3 && seen.insert(it.to_string()));
+        references.find_map(|it| {
+            let target = it.target()?;
+            let why = match self.resolve(&it, None) {
+                Ok(Some(_)) => return None,
+                Ok(None) => format!("waiting for {target}"),
+                Err(why) => why,
+            };
+            Some((target.key, why))
+        })
+    }
 }
 
 pub(super) fn is_leaving(group: &GroupState) -> bool {

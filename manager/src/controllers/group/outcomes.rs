@@ -383,6 +383,9 @@ impl<W: World> Reconciler<W> {
             format!("plugin `{plugin}` {verdict}: {message}")
         });
         self.observed.unaccepted = told.collect::<Vec<_>>().join("; ");
+        let state = self.shared.replica.published().state;
+        let unresolved = if waits { state.unresolved_reference(&group.spec.template) } else { None };
+        self.observed.awaited_resource = unresolved.map(|(key, _)| key);
         if rejections.is_empty() && waits {
             let verb = Verb::Accept(group.revision);
             let change = Change::Object { key: ObjectKey::group(&self.id), verb };

@@ -6,7 +6,6 @@ use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::answer::Committed;
 use model::command::Declaration;
-use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
 use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec, State};
 use serde_json::Value;
@@ -153,17 +152,7 @@ impl Service {
 
     /// Why a reference of a group to a resource has no value yet. The plugins validate such a group later.
     fn missing_resource(&self, spec: &GroupSpec) -> Option<String> {
-        let (state, parts) =
-            (self.replica.published().state, [&spec.template.instance, &spec.template.flavor]);
-        let mut seen = BTreeSet::new();
-        let mut references = parts
-            .iter()
-            .flat_map(|it| reference::all_in(it.properties.as_json()))
-            .filter(|it| state.level >= 3 && seen.insert(it.to_string()));
-        references.find_map(|it| match state.resolve(&it, None) {
-            Ok(None) => it.target().map(|target| format!("waiting for {target}")),
-            other => other.err(),
-        })
+        self.replica.published().state.unresolved_reference(&spec.template).map(|(_, why)| why)
     }
 
     /// Resolves the references of a new spec, and returns what its plugins object to.

@@ -2,7 +2,7 @@
 
 mod message;
 
-use crate::group::observed::{InstanceState, RunStatus, Trouble};
+use crate::group::observed::{InstanceState, Observed, RunStatus, Trouble};
 use crate::group::remediation::Breaker;
 use crate::group::rollout::{Cause, Phase};
 use crate::ids::{InstanceId, IntentId, PluginName, Slot};
@@ -16,8 +16,9 @@ pub enum Wait {
     Paused { since: Timestamp, by: String },
     /// The plugins that the group's spec names have not validated the spec yet (`PluginsHaveNotAccepted`), or
     /// they accepted it earlier and now reject it (`PluginsNoLongerAccept`). Check that the plugins are
-    /// running with `infrakit plugin ls`, and fix any error that they report.
-    Validation { message: String, was_accepted: bool },
+    /// running with `infrakit plugin ls`, and fix any error that they report. If the spec refers to a resource
+    /// that has no value yet, run `infrakit why` on the resource's object.
+    Validation { message: String, was_accepted: bool, resource: Option<crate::ObjectKey> },
     /// A plugin that the group needs is unreachable. Check it with `infrakit plugin ls`; the managers retry
     /// automatically.
     Plugin { plugin: PluginName, since: Timestamp, message: String, is_throttled: bool },
@@ -188,6 +189,11 @@ pub enum Wait {
 }
 
 impl Wait {
+    pub(super) fn for_validation(observed: &Observed, was_accepted: bool) -> Self {
+        let (message, resource) = (observed.unaccepted.clone(), observed.awaited_resource.clone());
+        Wait::Validation { message, was_accepted, resource }
+    }
+
     pub(super) fn for_plugin(plugin: &PluginName, trouble: &Trouble) -> Self {
         let Trouble { since, message, is_throttled } = trouble.clone();
         Wait::Plugin { plugin: plugin.clone(), since, message, is_throttled }

@@ -18,12 +18,12 @@ impl fmt::Display for Wait {
             Wait::Paused { by, .. } => {
                 write!(f, "The group was paused by {by}. No action is taken until you run `infrakit resume`.")
             }
-            Wait::Validation { message, was_accepted: true } => write!(
+            Wait::Validation { message, was_accepted: true, .. } => write!(
                 f,
                 "No members are replaced, because the group's plugins no longer accept its spec{}.",
                 because(message)
             ),
-            Wait::Validation { message, was_accepted: false } => {
+            Wait::Validation { message, was_accepted: false, .. } => {
                 write!(f, "The spec is not validated yet{}.", because(message))
             }
             Wait::Plugin { plugin, message, is_throttled: true, .. } => {
