@@ -74,7 +74,7 @@ suite_clusters() {
 suite_cluster_trials() {
     cluster_trials hetzner swarm 1+1 bad-seed kills
     cluster_trials aws swarm 1+0 kills
-    cluster_trials hetzner kubernetes 1+1 upgrade
+    cluster_trials hetzner kubernetes 1+1 upgrade full-disk
     cluster_trials hetzner kubernetes 1+1 cloud-controller
     cluster_trials aws kubernetes 1+0 cloud-controller
     cluster_trials hetzner swarm 3+2 versus-script lose-everything

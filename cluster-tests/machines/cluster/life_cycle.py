@@ -197,6 +197,20 @@ def bad_seed(cluster):
     return f"`{step[1]}` fails after {seconds:.0f} s; the corrected file succeeds in {cluster.create():.0f} s"
 
 
+def full_disk(cluster):
+    """The machines share the host's file system, so the kubelet's threshold rises in place of the disk's use."""
+    check(cluster.is_kubernetes and cluster.workers == 1, "the trial needs Kubernetes and one worker")
+    cluster.ensure()
+    (worker,) = cluster.servers(POOL)
+    on(worker, "echo 'evictionHard: {nodefs.available: 99.9%}' >>/var/lib/kubelet/config.yaml && systemctl restart kubelet")
+    pressure = 'jsonpath={.items[*].status.conditions[?(@.type=="DiskPressure")].status}'
+    until("the kubelet reports a full disk", lambda: "True" in cluster.client("get", "nodes", "-o", pressure))
+    error = LAPTOP.show(*cluster.creation, succeeds=False).partition("\nerror")[2]
+    check(re.search(r"DiskPressure.*kubectl describe node", error) and "TestImage" not in error, f"the advice is wrong: {error}")
+    cluster.delete()
+    return "the error names the node's condition, and how to inspect the node"
+
+
 def time_script(cluster, order):
     script, began = str(Path(__file__).with_name("by-hand")), time.monotonic()
     try:

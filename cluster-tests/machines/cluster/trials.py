@@ -22,7 +22,7 @@ from support import say
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
-ALL += [life.versus_script, cloud_controller, kills, many_workers, new_program]
+ALL += [life.full_disk, life.versus_script, cloud_controller, kills, many_workers, new_program]
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.named_survivor, only_ssh]

@@ -64,12 +64,16 @@ diagnose() {
 $(printf '%s\n' "$pods" | grep -E 'Image| Failed ' || printf '%s\n' "$pods" | grep -v ' Running ')
 END
     if [ -n "$stuck" ]; then
+        # A pod has a message of its own if the kubelet has rejected or evicted it, for example because the disk is full.
+        message=$(kube get pod "$stuck" --output 'jsonpath={.status.message}' | head -n 1 | cut -c -400 | sed 's/[. ]*$//')
+        [ -z "$message" ] || fail "$node does not run the test pod ($message); see \`kubectl describe node $node\`"
         event=$(kube get events --field-selector "involvedObject.name=$stuck" --output 'jsonpath={range .items[*]}{.message}{"\n"}{end}' |
             grep -vE '^(Error: (ErrImage|ImagePull)|Back-off)' | tail -n 1 | cut -c -400)
-        case "$reason $event" in
+        detail=$reason${reason:+${event:+: }}$event
+        case $detail in
             *Image* | *Pulling*) fail "image pull: $node cannot pull $image ($event); check its access to the registry, or set TestImage" ;;
             *network*) fail "network: a pod cannot start on $node ($event); check the CNI's pods" ;;
-            *) fail "the test pod on $node is $phase ($reason: $event); check the kubelet, and that TestImage is a BusyBox image" ;;
+            *) fail "the test pod on $node is $phase${detail:+ ($detail)}; check the kubelet, and that TestImage is a BusyBox image" ;;
         esac
     fi
     case $(kube logs --tail 1 "$name-client") in
