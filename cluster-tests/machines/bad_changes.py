@@ -100,7 +100,10 @@ def busy_bad_change(cluster):
     before, worker = set(machines().values()), min(workers().values())
 
     def meanwhile():
-        until("the new manager votes", lambda: any(it["role"] == "Voter" and it["name"] not in before for it in query("node", "ls")["items"]))
+        def voters():
+            return {it["name"] for it in query("node", "ls")["items"] if it["role"] == "Voter"}
+
+        until("the new manager votes", lambda: voters() & (set(machines().values()) - before))
         bad = set(machines().values()) - before
         kill_leader()
         infrakit("instance", "replace", worker)
