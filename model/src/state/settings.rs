@@ -248,6 +248,7 @@ impl State {
             overfull: self.ceiling().is_some_and(|most| present > most),
             open: self.room(group, &sums),
             hosts: self.managers.values().chain(self.leaving.values()).filter_map(machine).collect(),
+            leaving_hosts: self.leaving.values().filter_map(machine).collect(),
             allows_data_loss: self.allows_data_loss_in(group),
             missing_resource: self.missing_resource_of(group),
             probes_fail: self.probes_fail(group, &sums),

@@ -1,5 +1,6 @@
 //! The working state of one call of `plan`, and the rules that all its parts share.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence;
@@ -107,6 +108,8 @@ pub(super) struct Planner<'a> {
     /// How many more instances the group's rate limit and the cluster's ceiling allow.
     pub(super) rate: usize,
     pub(super) ceiling: usize,
+    /// Cached, because it searches the template and is asked for every member.
+    makes_managers: OnceCell<bool>,
 }
 
 impl<'a> Planner<'a> {
@@ -131,6 +134,7 @@ impl<'a> Planner<'a> {
             undecided: 0,
             unplaced: false,
             unrecorded: 0,
+            makes_managers: OnceCell::new(),
             adopted: BTreeMap::new(),
             doubtful: BTreeSet::new(),
             suspicious: evidence::suspicious(group, observed),
@@ -415,7 +419,15 @@ impl<'a> Planner<'a> {
     /// Whether a manager leaves the cluster when its machine is to be destroyed. Only a group that creates managers does that;
     /// in any other group the machine stays.
     pub(super) fn retires_managers(&self) -> bool {
-        self.group.lifecycle == Lifecycle::Managed && self.group.template().template.makes_managers()
+        self.group.lifecycle == Lifecycle::Managed
+            && *self.makes_managers.get_or_init(|| self.group.template().template.makes_managers())
+    }
+
+    /// Whether the member should host a manager, but has none or one that is leaving. Such a member goes before those with a
+    /// manager. A new leader would otherwise choose another member than its predecessor did, and the cluster would lose two voters.
+    pub(super) fn lacks_its_manager(&self, instance: &InstanceRef) -> bool {
+        let bounds = &self.observed.bounds;
+        (!bounds.hosts.has(instance) || bounds.leaving_hosts.has(instance)) && self.retires_managers()
     }
 
     /// Whether the member is protected, holds data or hosts a manager. If so, the plan gets a wait.

@@ -384,6 +384,8 @@ impl<'a> Planner<'a> {
         candidates
             .retain(|it| !it.incoming && !self.is_being_replaced(it.slot) && !self.is_left_to_healing(it));
         candidates.retain(|it| !self.is_backing_off(it.slot) && !self.is_given_up(it.slot));
+        let is_manager_missing =
+            candidates.iter().any(|it| self.lacks_its_manager(it.instance) && !self.stays(it.instance));
         for old in self.in_replacement_order(candidates) {
             if room == 0 {
                 break;
@@ -399,8 +401,12 @@ impl<'a> Planner<'a> {
             let spare = if is_silent { unavailable_left } else { unavailable_left.saturating_sub(silent) };
             let is_plugin_up = !self.observed.troubles.contains_key(self.plugin_of(target));
             let has_own_place = self.is_retried_in_place(old.slot);
-            let may_stop_first =
-                unavailable > 0 && cost <= spare && is_plugin_up && (has_own_place || refills > 0);
+            let is_its_turn = cost == 0 || !is_manager_missing || self.lacks_its_manager(old.instance);
+            let may_stop_first = unavailable > 0
+                && cost <= spare
+                && is_its_turn
+                && is_plugin_up
+                && (has_own_place || refills > 0);
             let has_surge = may_surge && surge_left > 0;
             if has_surge && self.ceiling > 0 && !(may_stop_first && self.cannot_surge(&old, target)) {
                 if !self.rate_allows() || !self.can_replace(target) {

@@ -172,6 +172,48 @@ fn a_member_that_is_ill_because_its_manager_has_left_goes_at_once_and_no_other()
     assert!(plan.retire.is_empty(), "{plan:?}");
 }
 
+/// The old leader has spared its own machine, which the new leader would otherwise choose.
+#[test]
+fn a_new_leader_continues_with_the_member_whose_manager_has_left() {
+    let named = |ids: [&str; 3]| Allocation::LogicalIds(ids.map(LogicalId::from).into());
+    let changes = [
+        (named(["a", "b", "c"]), managers("v2", named(["a", "b", "c"]))),
+        (Allocation::Size(3), managers("v1", Allocation::Size(2))),
+    ];
+    for (allocation, change) in changes {
+        for (has_left_raft, is_old_leader_silent) in [(false, false), (true, false), (true, true)] {
+            let mut story = Story::new(managers("v1", allocation.clone())).settles();
+            join(&mut story);
+            story.commit(change.clone());
+            story.step();
+            let old_leader = story.plan().retire.first().expect("one is first in line").clone();
+            story.observed.leader_on = Some(old_leader.clone());
+            let chosen = story.plan().retire.first().expect("another goes instead").clone();
+            let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|it| it.may_be(&chosen));
+            let node = *story.state.managers.iter().find(|(_, it)| runs_there(it)).expect("it has one").0;
+            story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
+            if has_left_raft {
+                story.state.apply_membership(|it| it != node);
+            }
+            story.look();
+            let third =
+                story.group().roster.instances().find(|it| ![&old_leader, &chosen].contains(it)).cloned();
+            story.observed.leader_on = third;
+            if is_old_leader_silent {
+                let unknown = HealthSample::after(None, Health::Unknown, String::new(), story.now);
+                story.observed.health.insert(old_leader, unknown);
+            }
+            let plan = story.plan();
+            assert!(plan.retire.iter().all(|it| *it == chosen), "{allocation:?}: {plan:?}");
+            let destroys =
+                |it: &Action| matches!(it, Action::Destroy { instance, .. } if *instance == chosen.id);
+            if !is_old_leader_silent {
+                assert_eq!(plan.actions.iter().any(destroys), has_left_raft, "{allocation:?}: {plan:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
     let key = ObjectKey::group(&web());
