@@ -4,3 +4,4 @@ pub mod joining;
 pub mod lineage;
 pub mod membership;
 pub mod quorum;
+pub mod retirement;

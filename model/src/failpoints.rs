@@ -67,6 +67,12 @@ pub enum Protection {
     RenameInTurn,
     /// The machine of a removed manager stays until Raft has committed the removal.
     RemovalCommitted,
+    /// A group that lacks a manager keeps a majority of the managers that it should have.
+    VotersRemain,
+    /// A member whose manager has left is destroyed before the members with a voter.
+    VoterlessFirst,
+    /// A manager does not wait for a missing one that its own machine keeps from coming.
+    BlockerLeaves,
     /// The failed first replacement in a quorum is replaced from the stable template.
     QuorumRestored,
     /// A failed check of a member that no listing has shown to this leader gives no verdict.
@@ -127,7 +133,7 @@ pub enum Protection {
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 21] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 24] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -146,6 +152,9 @@ pub const PROTECTIONS: [(&str, &[Protection]); 21] = [
     ("went-back", &[Protection::WentBack]),
     ("breaker", &[Protection::Breaker]),
     ("removal-committed", &[Protection::RemovalCommitted]),
+    ("voters-remain", &[Protection::VotersRemain]),
+    ("voterless-first", &[Protection::VoterlessFirst]),
+    ("blocker-leaves", &[Protection::BlockerLeaves]),
     ("quorum-restored", &[Protection::QuorumRestored]),
     ("data-guard", &[Protection::DataGuard]),
     ("prune-waits", &[Protection::PruneWaits]),

@@ -31,7 +31,7 @@ pub use access::Role;
 pub use access::{redaction, secret};
 pub use answer::{Answer, Refusal};
 pub use cluster::lineage::Lineages;
-pub use cluster::{joining, lineage, membership, quorum};
+pub use cluster::{joining, lineage, membership, quorum, retirement};
 pub use command::{Actor, Change, Command};
 pub use group::intent::{Intent, Outcome, Task};
 pub use group::observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use model::command::Declaration;
 use model::joining::JOIN_TOKEN;
-use model::spec::{Template, Updating};
+use model::limits::MANAGERS_REST;
+use model::spec::{Healing, Template, Updating};
 use model::{Allocation, Answer, Change, GroupSpec, Millis, Opaque, Part};
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +17,10 @@ use machines::{BROKEN_IMAGES, Machines};
 /// Covers several leader changes, each of which restarts the deadlines. It is no longer than `ProgressDeadline`.
 const STEP_TIMEOUT: Duration = Duration::from_secs(600);
 const GROUP: &str = "managers";
+const ROLLOUT: &str = "a rollout";
+const TWO_UNHEALTHY: &str = "two unhealthy machines";
+/// If the wrong manager leaves first, the other has to follow, which leaves one voter.
+const TWO_IN_ORDER: &str = "two unhealthy machines that must go in order";
 
 fn spec(names: &[u64], image: &str) -> GroupSpec {
     let part = |plugin: &str, text| Part {
@@ -46,28 +51,52 @@ impl Story {
 
 async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> Result<(), String> {
     let mut names = vec![0, 1, 2];
-    let mut step = async |what: &str, change, voters, members| {
+    let mut step = async |what: &str, change, voters: usize, members| {
         let began = Instant::now();
         let faults = raft::between(0, u64::from(plan.faults) / 4);
+        let had_three = voters >= 3 && machines.voters() >= Some(3);
+        let keeps_two = || {
+            had_three && (what != TWO_IN_ORDER || began.elapsed() < Duration::from_millis(MANAGERS_REST.0))
+        };
+        let mut injected = Vec::new();
         let work = async {
             let answer = machines.submit(change).await;
             assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
+            if [TWO_UNHEALTHY, TWO_IN_ORDER].contains(&what) {
+                machines.break_two(what == TWO_IN_ORDER);
+            }
             for _ in 0..faults {
                 sleep(Duration::from_millis(raft::between(0, 4000))).await;
-                *run.faults.entry(machines.inject_fault()).or_default() += 1;
+                injected.push(machines.inject_fault());
             }
             while !machines.is_whole(GROUP, voters, members) {
                 sleep(Duration::from_millis(200)).await;
             }
         };
-        let result = tokio::time::timeout(STEP_TIMEOUT, work).await;
+        let mut killed = None;
+        let watch = async {
+            if plan.faults > 0 && raft::between(0, 1) == 0 {
+                // Only the rollout replaces the leader's machine if it stays unhealthy.
+                killed = Some(machines.kill_leader_after_a_removal(what != ROLLOUT).await);
+            }
+            while !keeps_two() || machines.voters() != Some(1) {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            () = watch => Err(format!("only one voter was left after {what}")),
+            () = work => Ok(()),
+            () = sleep(STEP_TIMEOUT) => Err(format!("there are no {voters} healthy voters after {what}")),
+        };
+        for fault in injected.into_iter().chain(killed) {
+            *run.faults.entry(fault).or_default() += 1;
+        }
         run.settled_in = run.settled_in.max(began.elapsed());
-        result.map_err(|_| {
-            format!("there are no {voters} healthy voters after {what}: {}", machines.describe())
-        })
+        result.map_err(|violation| format!("{violation}: {}", machines.describe()))
     };
-    let declare = |names: &[u64], image| Change::Declare { items: vec![Declaration::of(spec(names, image))] };
-    step("the first commit", declare(&names, "v1"), 4, 3).await?;
+    let declare = |spec| Change::Declare { items: vec![Declaration::of(spec)] };
+    step("the first commit", declare(spec(&names, "v1")), 4, 3).await?;
     step("the seed's removal", Machines::remove_seed(), 3, 3).await?;
     let mut unused = 3..;
     for size in [5, 3, 1, 3] {
@@ -76,9 +105,17 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
         }
         let missing = size - names.len();
         names.extend(unused.by_ref().take(missing));
-        step("a resize", declare(&names, "v1"), size, size).await?;
+        step("a resize", declare(spec(&names, "v1")), size, size).await?;
     }
     let broken = BROKEN_IMAGES[raft::between(0, BROKEN_IMAGES.len() as u64 - 1) as usize];
-    step("a broken template", declare(&names, broken), 3, 3).await?;
-    step("a rollout", declare(&names, "v2"), 3, 3).await
+    step("a broken template", declare(spec(&names, broken)), 3, 3).await?;
+    step(ROLLOUT, declare(spec(&names, "v2")), 3, 3).await?;
+    let names = Vec::from_iter(unused.take(3));
+    step("a renaming", declare(spec(&names, "v2")), 3, 3).await?;
+    let healing =
+        Healing { replace: Some(true), unhealthy_for: Some(Millis::seconds(30)), ..Healing::default() };
+    for what in [TWO_UNHEALTHY, TWO_IN_ORDER] {
+        step(what, declare(GroupSpec { healing, ..spec(&names, "v2") }), 3, 3).await?;
+    }
+    Ok(())
 }

@@ -34,7 +34,7 @@ pub(crate) struct Assessments {
 #[derive(Default)]
 struct Latest {
     by_group: BTreeMap<GroupId, Arc<Assessment>>,
-    retiring: BTreeMap<GroupId, BTreeSet<InstanceRef>>,
+    retiring: BTreeMap<GroupId, Arc<Assessment>>,
     with_unknown_host: BTreeSet<GroupId>,
     /// For the controllers that read a group.
     watchers: BTreeMap<GroupId, watch::Sender<()>>,
@@ -100,8 +100,8 @@ impl Assessments {
         self.all().by_group.get(group).cloned()
     }
 
-    /// The members that are to go and whose managers leave first, of the groups that have any.
-    pub(crate) fn retiring(&self) -> BTreeMap<GroupId, BTreeSet<InstanceRef>> {
+    /// The groups whose plans wait for a manager to leave the cluster.
+    pub(crate) fn retiring(&self) -> BTreeMap<GroupId, Arc<Assessment>> {
         self.all().retiring.clone()
     }
 
@@ -117,10 +117,11 @@ impl Assessments {
 
     /// A pass that finds nothing new in an owned group wakes no controller, unless the owner is still converging.
     pub(super) fn put(&self, group: &GroupId, owner: Option<&ObjectKey>, assessment: Assessment) {
+        let assessment = Arc::new(assessment);
         let mut all = self.all();
         match assessment.plan.retire.is_empty() {
             true => all.retiring.remove(group),
-            false => all.retiring.insert(group.clone(), assessment.plan.retire.clone()),
+            false => all.retiring.insert(group.clone(), assessment.clone()),
         };
         if assessment.is_host_unknown() {
             all.with_unknown_host.insert(group.clone());
@@ -129,7 +130,7 @@ impl Assessments {
         let is_old_news = status.is_some_and(|(_, it)| it.progress() == Progress::Converged)
             && all.by_group.get(group).is_some_and(|before| assessment.repeats(before));
         // It is freed when the lock is.
-        let _before = all.by_group.insert(group.clone(), Arc::new(assessment));
+        let _before = all.by_group.insert(group.clone(), assessment);
         if !is_old_news {
             all.wake_watchers(group);
         }

@@ -158,7 +158,7 @@ fn find(state: &State, asked: &str) -> Result<NodeId, Error> {
 
 fn guarded(why: &Unsafe) -> Error {
     let remedy = match why {
-        Unsafe::NoVoters => "join another manager first; nothing was changed",
+        Unsafe::NoVoters | Unsafe::TooFewVoters { .. } => "join another manager first; nothing was changed",
         Unsafe::NoMajorityNow { .. } | Unsafe::NoMajorityAfter { .. } => {
             "start more managers first; nothing was changed"
         }

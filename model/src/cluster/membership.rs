@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::quorum::{Unsafe, Votes, fault_tolerance};
+use crate::cluster::retirement::Retirement;
 use crate::ids::NodeId;
 use crate::state::State;
 
@@ -83,9 +84,8 @@ impl MembershipView {
 
     /// Whether this member may leave the cluster because its machine is to go.
     ///
-    /// With a successor, or where fewer are wanted, that costs nothing. `stop_first`: the successor comes afterwards; then
-    /// every other voter has to be there.
-    pub fn may_retire(&self, state: &State, node: NodeId, stop_first: bool) -> Result<(), Unsafe> {
+    /// Fault tolerance may drop only with [`Retirement::stop_first`], and only while all other voters are reachable.
+    pub fn may_retire(&self, state: &State, node: NodeId, retirement: Retirement) -> Result<(), Unsafe> {
         let intended: BTreeSet<NodeId> = state.voters().collect();
         let desired = self.desired(state);
         // A manager that never caught up has no vote to lose. It may be unable to catch up, for example behind a firewall.
@@ -99,8 +99,11 @@ impl MembershipView {
         }
         let mut after = desired.clone();
         after.remove(&node);
+        if desired.contains(&node) && self.reached.contains(&node) && after.len() < retirement.min_voters {
+            return Err(Unsafe::TooFewVoters { after: after.len(), needed: retirement.min_voters });
+        }
         let all_there = after.is_subset(&self.reached);
-        self.votes(&desired).may_become(&after, stop_first && all_there)
+        self.votes(&desired).may_become(&after, retirement.stop_first && all_there)
     }
 
     /// The unreachable voters for autopilot to remove: those without whom the cluster tolerates most failures, and no
@@ -134,6 +137,9 @@ const FEWEST: usize = 3;
 mod tests {
     use super::*;
     use crate::command::{Manager, Program};
+
+    const START_FIRST: Retirement = Retirement { stop_first: false, min_voters: 0 };
+    const STOP_FIRST: Retirement = Retirement { stop_first: true, min_voters: 0 };
 
     /// Voters 1 to `n` in the state, as bits of whom the leader 1 reaches and whom it has missed for long.
     fn of(n: u64, reached: u64, silent: u64) -> (State, MembershipView) {
@@ -191,9 +197,9 @@ mod tests {
                     let had_majority = voters.intersection(&view.reached).count() > voters.len() / 2;
                     let can = has_majority && had_majority;
                     let case = format!("{node} of {n}, reached {reached:b}");
-                    let start_first = view.may_retire(&state, node, false).is_ok();
+                    let start_first = view.may_retire(&state, node, START_FIRST).is_ok();
                     assert_eq!(start_first, can && after >= before, "{case}");
-                    let stop_first = view.may_retire(&state, node, true).is_ok();
+                    let stop_first = view.may_retire(&state, node, STOP_FIRST).is_ok();
                     let all_there = rest.is_subset(&view.reached);
                     assert_eq!(stop_first, can && (after >= before || all_there), "{case}");
                 }
@@ -202,10 +208,20 @@ mod tests {
         // The successor of the one before has no vote yet.
         let (state, mut view) = of(4, 0b1111, 0);
         view.sets = vec![BTreeSet::from([1, 2, 3].map(NodeId))];
-        assert!(view.may_retire(&state, NodeId(1), true).is_err());
-        assert_eq!(view.may_retire(&state, NodeId(4), false), Ok(()));
+        assert!(view.may_retire(&state, NodeId(1), STOP_FIRST).is_err());
+        assert_eq!(view.may_retire(&state, NodeId(4), START_FIRST), Ok(()));
         view.ready = BTreeSet::from([NodeId(4)]);
-        assert_eq!(view.may_retire(&state, NodeId(1), false), Ok(()));
+        assert_eq!(view.may_retire(&state, NodeId(1), START_FIRST), Ok(()));
+    }
+
+    #[test]
+    fn only_a_reachable_voter_is_kept_for_the_minimum() {
+        let keeping = |min_voters| Retirement { min_voters, ..START_FIRST };
+        let (state, view) = of(2, 0b11, 0);
+        assert_eq!(view.may_retire(&state, NodeId(2), keeping(1)), Ok(()));
+        assert!(view.may_retire(&state, NodeId(2), keeping(2)).is_err());
+        let (state, view) = of(3, 0b011, 0);
+        assert_eq!(view.may_retire(&state, NodeId(3), keeping(3)), Ok(()));
     }
 
     /// For up to seven voters, autopilot removes only managers that `manager rm` would remove without --force. Among those

@@ -17,6 +17,8 @@ pub enum Unsafe {
     /// The change would reduce the cluster's fault tolerance. Add another manager first, or accept that with
     /// `--force`.
     LessTolerant { now: usize, after: usize },
+    /// The group lacks a manager, and would keep too few of those that it should have.
+    TooFewVoters { after: usize, needed: usize },
 }
 
 /// The size of a majority of `voters`.
@@ -80,6 +82,12 @@ impl fmt::Display for Unsafe {
                 "after the change, only {reachable} of the voters would be reachable, but a quorum needs \
                  {needed}"
             ),
+            Unsafe::TooFewVoters { after, needed } => {
+                write!(
+                    f,
+                    "another manager is missing, and only {after} of the required {needed} voters would remain"
+                )
+            }
             Unsafe::LessTolerant { now, after } => {
                 write!(
                     f,

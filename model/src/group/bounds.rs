@@ -19,8 +19,8 @@ pub struct Bounds {
     pub overfull: bool,
     /// The instances that managers run on. An instance is never destroyed while it hosts a manager.
     pub hosts: Hosts,
-    /// Those of `hosts` whose managers have been removed, but are still Raft members.
-    pub leaving_hosts: Hosts,
+    /// Those of `hosts` whose managers have been demoted, or removed while they are still Raft members.
+    pub nonvoting_hosts: Hosts,
     /// Whether an operator has confirmed that members with data may be destroyed.
     pub allows_data_loss: bool,
     /// A resource with data that the group uses, and that its provider no longer lists.
@@ -86,7 +86,7 @@ impl Default for Bounds {
             open: usize::MAX,
             overfull: false,
             hosts: Hosts::default(),
-            leaving_hosts: Hosts::default(),
+            nonvoting_hosts: Hosts::default(),
             allows_data_loss: false,
             missing_resource: None,
             probes_fail: false,

@@ -7,6 +7,7 @@ mod attachments;
 mod evidence;
 mod health;
 mod in_place;
+mod managers;
 mod monitor;
 mod operator;
 mod planner;

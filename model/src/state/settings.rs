@@ -242,13 +242,14 @@ impl State {
             |manager: &crate::command::Manager| Some((manager.instance.clone()?, manager.name.clone()));
         let sums = self.groups.sums();
         let present = sums.present;
+        let demoted = self.learners.iter().filter_map(|it| self.managers.get(it));
         Bounds {
             level: self.level,
             instances: self.ceiling().map_or(usize::MAX, |most| most.saturating_sub(present)),
             overfull: self.ceiling().is_some_and(|most| present > most),
             open: self.room(group, &sums),
             hosts: self.managers.values().chain(self.leaving.values()).filter_map(machine).collect(),
-            leaving_hosts: self.leaving.values().filter_map(machine).collect(),
+            nonvoting_hosts: self.leaving.values().chain(demoted).filter_map(machine).collect(),
             allows_data_loss: self.allows_data_loss_in(group),
             missing_resource: self.missing_resource_of(group),
             probes_fail: self.probes_fail(group, &sums),

@@ -14,6 +14,7 @@ use model::{
 };
 use raft::{Disk, Identity, MemoryDisk, Profile, Replica, Role, Sync};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::cluster::{CLUSTER, NobodyJoins, address};
 use crate::net::{Net, answer};
@@ -30,6 +31,8 @@ const MISSING: &str = "missing";
 pub(super) const BROKEN_IMAGES: [&str; 4] = [MISSING, FAILS_EARLY, BLOCKS_PORT, FAILS_LATE];
 
 const SEED: NodeId = NodeId(1);
+/// Longer than any run.
+const FOR_GOOD: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Default)]
 struct Machine {
@@ -40,7 +43,17 @@ struct Machine {
     boots: u64,
     running: Option<(Replica, JoinHandle<()>)>,
     refused_drains: u32,
+    /// The drain is refused for as long as that other machine exists.
+    drains_after: Option<usize>,
+    /// The health check fails until then, although the manager may be running.
+    unhealthy_until: Option<Instant>,
     is_destroyed: bool,
+}
+
+impl Machine {
+    fn is_healthy(&self) -> bool {
+        self.image != FAILS_LATE && self.unhealthy_until.is_none_or(|it| it <= Instant::now())
+    }
 }
 
 /// Machine 0 is the seed, which belongs to no group.
@@ -174,12 +187,58 @@ impl Machines {
             });
             return "a slow network";
         };
-        self.cut_power(leader);
+        self.reboot(leader);
+        "the leader killed"
+    }
+
+    fn reboot(&self, number: usize) {
+        let machines = self.clone();
+        self.cut_power(number);
         tokio::spawn(async move {
             sleep_between(100, 4000).await;
-            machines.start(leader).await;
+            machines.start(number).await;
         });
-        "the leader killed"
+    }
+
+    /// Kills the leader between the removal of a manager and the destruction of its machine. The leader's own machine is then
+    /// unhealthy for a while or for good, which makes it a candidate for the next leader.
+    pub(super) async fn kill_leader_after_a_removal(&self, recovers: bool) -> &'static str {
+        loop {
+            if let Some((number, leader)) = self.leader()
+                && !leader.published().state.leaving.is_empty()
+            {
+                self.reboot(number);
+                self.make_unhealthy(
+                    number,
+                    if recovers { Duration::from_secs(raft::between(0, 60)) } else { FOR_GOOD },
+                );
+                return "the leader killed after a removal";
+            }
+            sleep_between(5, 20).await;
+        }
+    }
+
+    /// Makes two machines unhealthy for good, and leaves their managers running. With `in_order`, the flavor releases the second only
+    /// after the first, as Kubernetes does when only the first machine's etcd member has failed.
+    pub(super) fn break_two(&self, in_order: bool) {
+        let mut numbers: Vec<usize> = (1..self.lock().len()).collect();
+        numbers.retain(|it| !self.lock()[*it].is_destroyed);
+        let [first, second] =
+            [(); 2].map(|()| numbers.remove(raft::between(0, numbers.len() as u64 - 1) as usize));
+        for number in [first, second] {
+            self.make_unhealthy(number, FOR_GOOD);
+        }
+        self.lock()[second].drains_after = in_order.then_some(first);
+    }
+
+    fn make_unhealthy(&self, number: usize, duration: Duration) {
+        let until = &mut self.lock()[number].unhealthy_until;
+        *until = (*until).max(Some(Instant::now() + duration));
+    }
+
+    /// How many managers should vote, according to the leader's state.
+    pub(super) fn voters(&self) -> Option<usize> {
+        self.leader().map(|(_, it)| it.published().state.voters().count())
     }
 
     fn provision(&self, work: &Work) -> InstanceId {
@@ -207,7 +266,11 @@ impl Machines {
 
     /// The drain of a broken machine takes more calls than a slot may have replacements in an hour.
     fn refuses_drain(&self, number: usize) -> bool {
-        let machine = &mut self.lock()[number];
+        let mut all = self.lock();
+        if all[number].drains_after.is_some_and(|other| !all[other].is_destroyed) {
+            return true;
+        }
+        let machine = &mut all[number];
         let refuses = BROKEN_IMAGES.contains(&machine.image.as_str()) && machine.refused_drains < 5;
         machine.refused_drains += u32::from(refuses);
         refuses
@@ -235,6 +298,7 @@ impl Machines {
         (if is_broken { group.is_stopped_by_failure() } else { group.phase.is_complete() })
             && group.roster.ready() == members
             && all[1..].iter().filter(|it| !it.is_destroyed).count() == members
+            && all.iter().all(|it| it.is_destroyed || it.is_healthy())
             && matches!(&leader.voter_sets()[..], [set] if set.len() == voters && set.is_subset(&running))
     }
 
@@ -321,8 +385,8 @@ impl World for Machines {
 
     async fn health(&self, _: &Part, instance: &Description) -> Verdict {
         sleep_between(1, 20).await;
-        let has_failed = self.lock()[number_of(&instance.id)].image == FAILS_LATE;
-        Verdict::new(if has_failed { Health::Unhealthy } else { Health::Healthy }, String::new())
+        let is_healthy = self.lock()[number_of(&instance.id)].is_healthy();
+        Verdict::new(if is_healthy { Health::Healthy } else { Health::Unhealthy }, String::new())
     }
 
     async fn validate(&self, _: &GroupSpec) -> Vec<Rejection> {

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::command::MemberRole;
-use model::{Actor, Change, Command, GroupId, InstanceRef, NodeId, RequestId, State, Term};
+use model::retirement::Retirement;
+use model::{Actor, Change, Command, GroupId, InstanceRef, NodeId, Plan, RequestId, State, Term};
 
 use super::{EVERY, Members};
 use crate::controllers::Assessments;
@@ -13,8 +14,8 @@ impl Members {
     /// when the others can do without it.
     pub(crate) async fn retire(&self, term: Term, assessments: &Assessments) {
         loop {
-            for (group, machines) in assessments.retiring() {
-                if let Err(error) = self.retire_one(term, &group, &machines).await {
+            for (group, assessment) in assessments.retiring() {
+                if let Err(error) = self.retire_one(term, &group, &assessment.plan).await {
                     tracing::debug!(%term, %group, %error, "no manager can safely be removed at the moment");
                 }
             }
@@ -23,20 +24,16 @@ impl Members {
         }
     }
 
-    async fn retire_one(
-        &self,
-        term: Term,
-        group: &GroupId,
-        machines: &BTreeSet<InstanceRef>,
-    ) -> Result<(), raft::Error> {
+    async fn retire_one(&self, term: Term, group: &GroupId, plan: &Plan) -> Result<(), raft::Error> {
         let _checking = self.lock_changes().await;
         let state = self.replica.read().await?.state;
         let view = self.view(&state, None);
-        let mut leaving = on(&state, machines);
-        leaving.sort_by_key(|(node, _)| *node == self.me());
+        let mut leaving = on(&state, &plan.retire);
+        leaving.sort_by_key(|(node, machine)| (!plan.urgent.contains(machine), *node == self.me()));
         let mut why = None;
         for (node, machine) in leaving {
-            match view.may_retire(&state, node, goes_first(&state, group, machine)) {
+            let retirement = Retirement::of(&state, group, machine, plan.urgent.contains(machine));
+            match view.may_retire(&state, node, retirement) {
                 Ok(()) => {
                     tracing::info!(
                         %node, instance = %machine,
@@ -62,12 +59,4 @@ fn on<'a>(state: &State, machines: &'a BTreeSet<InstanceRef>) -> Vec<(NodeId, &'
         found.map(|(node, _)| *node)
     };
     machines.iter().filter_map(|it| Some((on(it)?, it))).collect()
-}
-
-/// Whether a manager may leave before there is another one in its place: none is to come, or it is to have the same name;
-/// and nobody else is away.
-fn goes_first(state: &State, group: &GroupId, machine: &InstanceRef) -> bool {
-    let Some(group) = state.group(group) else { return false };
-    let slot = group.roster.slot_of(machine).and_then(|slot| group.roster.get(slot));
-    slot.is_none_or(|member| member.incoming.is_none()) && state.voters().count() >= group.desired()
 }

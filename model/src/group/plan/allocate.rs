@@ -114,7 +114,7 @@ impl<'a> Planner<'a> {
             (
                 self.stays(it.instance),
                 self.observed.leader_on.as_ref() == Some(it.instance),
-                !self.lacks_its_manager(it.instance),
+                !self.lacks_a_voter(it.instance),
                 !self.is_silent(it),
             )
         });
@@ -173,7 +173,7 @@ impl<'a> Planner<'a> {
                 self.stays(member.instance),
                 self.observed.leader_on.as_ref() == Some(member.instance),
                 !self.mark_of(member).asked.is_some_and(Asked::ends),
-                !self.lacks_its_manager(member.instance),
+                !self.lacks_a_voter(member.instance),
                 health,
                 member.template == preferred,
                 // A member keeps its slot for life, so freeing the highest slots keeps the numbers compact.

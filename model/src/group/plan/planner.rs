@@ -409,6 +409,7 @@ impl<'a> Planner<'a> {
         let (instance, manager) = (instance.clone(), manager.to_owned());
         self.plan.waits.push(if self.retires_managers() {
             self.plan.retire.insert(instance.clone());
+            self.plan.urgent.extend(self.is_retirement_urgent(&instance).then(|| instance.clone()));
             Wait::Retires { instance: instance.id, manager }
         } else {
             Wait::Manager { instance: instance.id, manager }
@@ -421,13 +422,6 @@ impl<'a> Planner<'a> {
     pub(super) fn retires_managers(&self) -> bool {
         self.group.lifecycle == Lifecycle::Managed
             && *self.makes_managers.get_or_init(|| self.group.template().template.makes_managers())
-    }
-
-    /// Whether the member should host a manager, but has none or one that is leaving. Such a member goes before those with a
-    /// manager. A new leader would otherwise choose another member than its predecessor did, and the cluster would lose two voters.
-    pub(super) fn lacks_its_manager(&self, instance: &InstanceRef) -> bool {
-        let bounds = &self.observed.bounds;
-        (!bounds.hosts.has(instance) || bounds.leaving_hosts.has(instance)) && self.retires_managers()
     }
 
     /// Whether the member is protected, holds data or hosts a manager. If so, the plan gets a wait.

@@ -144,8 +144,7 @@ impl<'a> Planner<'a> {
         if !self.retires_managers() {
             return false;
         }
-        // A manager that was partitioned may need longer than `UnhealthyFor` to recover.
-        let timeout = self.group.spec.healing.patience().max(MANAGERS_REST);
+        let timeout = self.managers_recovery_timeout();
         // A member whose drain was interrupted is unhealthy because of this rollout. The cluster lacks a voter until it continues.
         let has_left = |it: &RunningMember<'_>| {
             it.template != self.group.target && !self.observed.bounds.hosts.has(it.instance)
@@ -384,8 +383,8 @@ impl<'a> Planner<'a> {
         candidates
             .retain(|it| !it.incoming && !self.is_being_replaced(it.slot) && !self.is_left_to_healing(it));
         candidates.retain(|it| !self.is_backing_off(it.slot) && !self.is_given_up(it.slot));
-        let is_manager_missing =
-            candidates.iter().any(|it| self.lacks_its_manager(it.instance) && !self.stays(it.instance));
+        let is_voter_missing =
+            candidates.iter().any(|it| self.lacks_a_voter(it.instance) && !self.stays(it.instance));
         for old in self.in_replacement_order(candidates) {
             if room == 0 {
                 break;
@@ -401,7 +400,7 @@ impl<'a> Planner<'a> {
             let spare = if is_silent { unavailable_left } else { unavailable_left.saturating_sub(silent) };
             let is_plugin_up = !self.observed.troubles.contains_key(self.plugin_of(target));
             let has_own_place = self.is_retried_in_place(old.slot);
-            let is_its_turn = cost == 0 || !is_manager_missing || self.lacks_its_manager(old.instance);
+            let is_its_turn = cost == 0 || !is_voter_missing || self.lacks_a_voter(old.instance);
             let may_stop_first = unavailable > 0
                 && cost <= spare
                 && is_its_turn
@@ -494,6 +493,7 @@ impl<'a> Planner<'a> {
             let leaders = [&self.observed.leader_on, &self.observed.leading_member];
             (
                 self.stays(it.instance),
+                !self.lacks_a_voter(it.instance),
                 // Leaders go last, so that the others hold only one election.
                 leaders.map(|leader| leader.as_ref() == Some(it.instance)),
                 self.group.rollout.failures_of(it.slot),

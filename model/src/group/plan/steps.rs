@@ -54,6 +54,8 @@ pub struct Plan {
     pub overdue: BTreeSet<InstanceRef>,
     /// Members that are to be destroyed after their managers have left the cluster.
     pub retire: BTreeSet<InstanceRef>,
+    /// Those of `retire` whose managers leave even while another manager is missing.
+    pub urgent: BTreeSet<InstanceRef>,
     /// The group's size when this was planned. Since feature level 3.
     pub size: Option<u32>,
     /// The new value of the group's `stop_first`, if it changes.

@@ -2,7 +2,11 @@
 
 use super::*;
 use crate::cluster::joining::JOIN_TOKEN;
+use crate::cluster::retirement::Retirement;
 use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, Steer};
+use crate::group::observed::Backoff;
+use crate::group::spec::OnFailure;
+use crate::ids::NodeId;
 use crate::limits::{MANAGERS_REST, UNHEALTHY_FOR};
 
 fn managers(version: &str, allocation: Allocation) -> GroupSpec {
@@ -34,8 +38,7 @@ fn join(story: &mut Story) {
 /// Whoever is to leave leaves, one at a time.
 fn leave(story: &mut Story, plan: &Plan) -> bool {
     let Some(machine) = plan.retire.first() else { return false };
-    let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|it| it.may_be(machine));
-    let node = *story.state.managers.iter().find(|(_, it)| runs_there(it)).expect("one runs there").0;
+    let node = manager_on(story, machine);
     story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
     story.look();
     assert!(
@@ -181,7 +184,13 @@ fn a_new_leader_continues_with_the_member_whose_manager_has_left() {
         (Allocation::Size(3), managers("v1", Allocation::Size(2))),
     ];
     for (allocation, change) in changes {
-        for (has_left_raft, is_old_leader_silent) in [(false, false), (true, false), (true, true)] {
+        for (has_left_raft, old_leaders_health) in [
+            (false, None),
+            (true, None),
+            (true, Some(Health::Unknown)),
+            (false, Some(Health::Unhealthy)),
+            (true, Some(Health::Unhealthy)),
+        ] {
             let mut story = Story::new(managers("v1", allocation.clone())).settles();
             join(&mut story);
             story.commit(change.clone());
@@ -189,8 +198,7 @@ fn a_new_leader_continues_with_the_member_whose_manager_has_left() {
             let old_leader = story.plan().retire.first().expect("one is first in line").clone();
             story.observed.leader_on = Some(old_leader.clone());
             let chosen = story.plan().retire.first().expect("another goes instead").clone();
-            let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|it| it.may_be(&chosen));
-            let node = *story.state.managers.iter().find(|(_, it)| runs_there(it)).expect("it has one").0;
+            let node = manager_on(&story, &chosen);
             story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
             if has_left_raft {
                 story.state.apply_membership(|it| it != node);
@@ -199,19 +207,119 @@ fn a_new_leader_continues_with_the_member_whose_manager_has_left() {
             let third =
                 story.group().roster.instances().find(|it| ![&old_leader, &chosen].contains(it)).cloned();
             story.observed.leader_on = third;
-            if is_old_leader_silent {
-                let unknown = HealthSample::after(None, Health::Unknown, String::new(), story.now);
-                story.observed.health.insert(old_leader, unknown);
+            if let Some(health) = old_leaders_health {
+                let sample = HealthSample::after(None, health, String::new(), story.now);
+                if health == Health::Unhealthy {
+                    // A member without a manager fails its check too.
+                    story.observed.health.insert(chosen.clone(), sample.clone());
+                }
+                story.observed.health.insert(old_leader, sample);
             }
             let plan = story.plan();
             assert!(plan.retire.iter().all(|it| *it == chosen), "{allocation:?}: {plan:?}");
             let destroys =
                 |it: &Action| matches!(it, Action::Destroy { instance, .. } if *instance == chosen.id);
-            if !is_old_leader_silent {
+            if old_leaders_health != Some(Health::Unknown) {
                 assert_eq!(plan.actions.iter().any(destroys), has_left_raft, "{allocation:?}: {plan:?}");
             }
         }
     }
+}
+
+fn manager_on(story: &Story, machine: &InstanceRef) -> NodeId {
+    let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|it| it.may_be(machine));
+    *story.state.managers.iter().find(|(_, it)| runs_there(it)).expect("a manager runs there").0
+}
+
+/// Three members with logical IDs, and their instances.
+fn three_named() -> (Story, [InstanceRef; 3]) {
+    let ids = ["a", "b", "c"].map(LogicalId::from);
+    let mut story = Story::new(managers("v1", Allocation::LogicalIds(ids.clone().into()))).settles();
+    join(&mut story);
+    let members = ids.map(|it| story.held_by(&Slot::Logical(it)).expect("it is held").instance.clone());
+    (story, members)
+}
+
+#[test]
+fn a_group_that_lacks_a_manager_keeps_a_majority_unless_the_retirement_is_urgent() {
+    let (mut story, [a, b, _]) = three_named();
+    let of = |story: &Story, is_urgent| Retirement::of(&story.state, &web(), &a, is_urgent);
+    assert_eq!(of(&story, false), Retirement { stop_first: true, min_voters: 0 });
+    story.apply(Change::SetMemberRole { nodes: vec![manager_on(&story, &b)], role: MemberRole::Removed });
+    assert_eq!(of(&story, false), Retirement { stop_first: false, min_voters: 2 });
+    assert_eq!(of(&story, true), Retirement { stop_first: false, min_voters: 0 });
+}
+
+#[test]
+fn only_an_interruption_makes_an_order_urgent() {
+    for (order, is_urgent) in [(Order::Replace, false), (Order::Destroy, false), (Order::Interrupt, true)] {
+        let (mut story, [a, ..]) = three_named();
+        story.apply(Change::Member(MemberOrder { group: web(), instance: a.clone(), order }));
+        story.look();
+        let plan = story.plan();
+        assert_eq!((plan.retire.contains(&a), plan.urgent.contains(&a)), (true, is_urgent), "{order:?}");
+    }
+}
+
+/// Kubernetes removes no healthy etcd member while another is unhealthy.
+#[test]
+fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
+    let (mut story, [a, b, _]) = three_named();
+    let node = manager_on(&story, &b);
+    story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
+    story.state.apply_membership(|it| it != node);
+    let since = story.now;
+    let unhealthy = Fact::Unhealthy { slot: Slot::Logical("a".into()), instance: a.clone(), since };
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([unhealthy]);
+    story.apply(Change::Report(report));
+    story.apply(Change::Member(MemberOrder { group: web(), instance: a.clone(), order: Order::Replace }));
+    for (waited, is_urgent) in [(Millis::seconds(60), false), (UNHEALTHY_FOR, true)] {
+        story.now = since + waited;
+        story.look();
+        let (template, until) = (story.group().target, story.now + Millis::seconds(5));
+        let refused =
+            Backoff { since, failures: 3, capacity_refusals: 0, template, until, message: String::new() };
+        story
+            .observed
+            .health
+            .insert(a.clone(), HealthSample::after(None, Health::Unhealthy, String::new(), story.now));
+        story.observed.backoff.insert(Slot::Logical("b".into()), refused);
+        let plan = story.plan();
+        assert_eq!((plan.retire.contains(&a), plan.urgent.contains(&a)), (true, is_urgent), "{plan:?}");
+    }
+}
+
+#[test]
+fn a_rollout_begins_with_a_demoted_manager() {
+    let (mut story, [_, b, _]) = three_named();
+    story.apply(Change::SetMemberRole { nodes: vec![manager_on(&story, &b)], role: MemberRole::Learner });
+    story.commit(managers("v2", story.group().spec.allocation.clone()));
+    story.step();
+    assert_eq!(story.plan().retire, BTreeSet::from([b]));
+}
+
+#[test]
+fn a_failed_member_does_not_wait_for_the_slots_that_wait_for_its_trial() {
+    let named = |ids: &[&str]| Allocation::LogicalIds(ids.iter().copied().map(LogicalId::from).collect());
+    let mut story = Story::new(managers("v1", named(&["a"]))).settles();
+    join(&mut story);
+    let mut grown = managers("v2", named(&["a", "b", "c"]));
+    (grown.updating.on_failure, grown.healing.replace) = (OnFailure::Continue, Some(true));
+    (grown.updating.healthy_deadline, grown.healing.boot_deadline) =
+        (Some(Millis::seconds(10)), Some(Millis::seconds(10)));
+    grown.healing.unhealthy_for = Some(Millis::seconds(10));
+    story.commit(grown);
+    for _ in 0..120 {
+        story.step();
+        join(&mut story);
+        story.provider.iter_mut().skip(1).for_each(|(.., health)| *health = Health::Unhealthy);
+        let plan = story.plan();
+        if !plan.retire.is_empty() {
+            assert_eq!((story.state.voters().count(), &plan.urgent), (2, &plan.retire), "{plan:?}");
+            return;
+        }
+    }
+    panic!("the failed member was not replaced: {:?}", story.plan());
 }
 
 #[test]

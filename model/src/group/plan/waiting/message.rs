@@ -260,7 +260,7 @@ impl fmt::Display for Wait {
                 write!(
                     f,
                     "Waiting until manager `{manager}` can safely leave the cluster before destroying \
-                     instance {instance}."
+                     instance {instance}. If this lasts, check `infrakit manager ls` for missing, demoted or unreachable managers."
                 )
             }
             Wait::DataMissing { instance, .. } => write!(
