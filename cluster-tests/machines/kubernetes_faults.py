@@ -10,9 +10,11 @@ from clusters import (
     etcd,
     etcd_members,
     infrakit,
+    leader,
     machines,
     on,
     on_any,
+    query,
     why,
     workers,
 )
@@ -102,6 +104,23 @@ def failed_join(cluster):
     until("the replacement is cut off", lambda: machines().get(ADDRESSES[2], old) != old and on(ADDRESSES[2], "sh", "-ec", block))
     until("there is a learner", lambda: any(it.get("isLearner") for it in etcd_members(ADDRESSES[0])), interval=0.2)
     return f"the next machine had joined after {cluster.lose(ADDRESSES[2])}"
+
+
+def two_unhealthy(cluster):
+    """The kubelet stops on two machines, whose managers and etcd members keep running. Healing must take one machine at a time."""
+    before, survivor, managers, members = machines(), leader(), [], []
+    broken = [it for it in ADDRESSES if it != survivor]
+
+    def count_voters():
+        managers.append(sum(it["role"] != "Learner" for it in query("node", "ls")["items"]))
+        members.append(sum(not it.get("isLearner") for it in etcd_members(survivor)))
+
+    with cluster.writer().running() as writer, repeating(count_voters, 1):
+        for address in broken:
+            on(address, "systemctl", "mask", "--now", "kubelet")
+        duration = cluster.until_replaced(*(before[it] for it in broken))
+    check((min(managers), min(members)) == (2, 2), f"only {min(managers)} managers and {min(members)} etcd members were left")
+    return f"both replaced after {duration}, one at a time; {writer}"
 
 
 def quorum(cluster):
