@@ -19,7 +19,7 @@ import kubernetes_trials as kubernetes
 import swarm_boot_trials as swarm_boot
 import swarm_trials as swarm
 from bad_changes import busy_bad_change, changes, survive
-from clusters import LAB, Kubernetes, Swarm, machines, remove_all_machines
+from clusters import LAB, STATE, Kubernetes, Swarm, machines, remove_all_machines
 from support import run, say
 
 HOST_SETTINGS = ["kernel/panic", "kernel/panic_on_oops", "kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes"]
@@ -43,6 +43,7 @@ def host_settings():
 
 
 def print_diagnostics(cluster):
+    say("the cloud's latest errors:\n" + run("tail", "-n", "40", str(STATE / "requests")))
     status = f"infrakit why {cluster.group}; infrakit why workers; infrakit events --last 30; journalctl -u infrakit -n 15 -o cat"
     status = f"export INFRAKIT_HOST=/var/lib/infrakit/manager.sock; {status}"
     for address in machines():
