@@ -99,7 +99,9 @@ impl MembershipView {
         }
         let mut after = desired.clone();
         after.remove(&node);
-        if desired.contains(&node) && self.reached.contains(&node) && after.len() < retirement.min_voters {
+        // While a removed manager still votes, the leader has a majority without this one, and may just not have heard from it yet.
+        let is_down = !self.reached.contains(&node) && self.voters() == desired;
+        if desired.contains(&node) && !is_down && after.len() < retirement.min_voters {
             return Err(Unsafe::TooFewVoters { after: after.len(), needed: retirement.min_voters });
         }
         let all_there = after.is_subset(&self.reached);
@@ -215,13 +217,17 @@ mod tests {
     }
 
     #[test]
-    fn only_a_reachable_voter_is_kept_for_the_minimum() {
+    fn a_voter_is_kept_for_the_minimum_unless_it_is_down() {
         let keeping = |min_voters| Retirement { min_voters, ..START_FIRST };
         let (state, view) = of(2, 0b11, 0);
         assert_eq!(view.may_retire(&state, NodeId(2), keeping(1)), Ok(()));
         assert!(view.may_retire(&state, NodeId(2), keeping(2)).is_err());
-        let (state, view) = of(3, 0b011, 0);
+        let (mut state, view) = of(3, 0b011, 0);
         assert_eq!(view.may_retire(&state, NodeId(3), keeping(3)), Ok(()));
+        // A new leader finds the removal of manager 2 unfinished.
+        state.managers.remove(&NodeId(2));
+        let refusal = Unsafe::TooFewVoters { after: 1, needed: 2 };
+        assert_eq!(view.may_retire(&state, NodeId(3), keeping(2)), Err(refusal));
     }
 
     /// For up to seven voters, autopilot removes only managers that `manager rm` would remove without --force. Among those

@@ -10,7 +10,7 @@ use crate::state::State;
 pub struct Retirement {
     /// The manager leaves before a successor has joined, or gets none, and no other manager is missing.
     pub stop_first: bool,
-    /// How many voters must remain if the manager is reachable.
+    /// How many voters must remain, unless the manager is down.
     ///
     /// Fault tolerance alone would allow a step from two voters to one, because neither tolerates a failure. A group that already
     /// lacks a manager therefore keeps a majority of those that it should have.
