@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::answer::Admission;
-use model::limits::{HEALTH_EVERY, LARGEST_BATCH};
-use model::observed::{HealthSample, Observed, Scope, View};
+use model::limits::{HEALTH_EVERY, LARGEST_BATCH, MANAGERS_REST};
+use model::observed::{HealthSample, Observed, Refusals, Scope, View};
 use model::plan::Wait;
 use model::report::{Fact, Report};
 use model::spec::HealthGate;
@@ -65,7 +65,7 @@ pub(super) struct Reconciler<W> {
     /// How many machines in a row have failed in each slot while the provider created them.
     late_failures: BTreeMap<model::Slot, u32>,
     /// Instances whose end is refused again and again.
-    refused: BTreeMap<InstanceRef, Refused>,
+    refused: BTreeMap<InstanceRef, Refusals>,
     /// How often each instance without a slot failed in a row.
     strays: BTreeMap<InstanceRef, u32>,
     asked_at: BTreeMap<InstanceRef, Timestamp>,
@@ -109,12 +109,6 @@ struct Reviews {
     stage: String,
     /// The stage changed in the latest review. A call that was under way may still be refused for the old stage.
     stage_is_new: bool,
-}
-
-/// Since when, and when last.
-struct Refused {
-    since: Timestamp,
-    last: Timestamp,
 }
 
 /// Which one of a slot it is, and of which template.
@@ -291,6 +285,7 @@ impl<W: World> Reconciler<W> {
         self.observed.held_off.retain(|_, backoff| now < backoff.until + LAST_PAUSE);
         self.strays.retain(|instance, _| self.observed.held_off.contains_key(instance));
         self.refused.retain(|_, refused| now < refused.last + LAST_PAUSE + LAST_PAUSE);
+        self.observed.conflicts.retain(|_, refused| now < refused.last + MANAGERS_REST);
         let State { cluster: Some(cluster), lineages, .. } = &*published.state else { return };
         let mut has_looked = false;
         for plugin in needed {

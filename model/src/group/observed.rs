@@ -15,7 +15,7 @@ use crate::group::bounds::Bounds;
 use crate::ids::{InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::time::Timestamp;
 
-pub use backoff::{Absence, Backoff, Trouble, Unsure};
+pub use backoff::{Absence, Backoff, Refusals, Trouble, Unsure};
 pub use compressed::Compressed;
 pub use health::{Flaps, Health, HealthSample};
 pub use listing::{Description, InstanceState, Item, Items, Listing, ListingHistory, RunStatus};
@@ -79,6 +79,8 @@ pub struct Observed {
     /// Instances without a slot that could not be destroyed, or do not show their label, and when that is
     /// tried again.
     pub held_off: BTreeMap<InstanceRef, Backoff>,
+    /// Members whose flavor keeps refusing their drain with a `Conflict`.
+    pub conflicts: BTreeMap<InstanceRef, Refusals>,
     /// Whether members of the first template get the second one while they run, as their flavor has said.
     pub in_place: BTreeMap<(Revision, Revision), bool>,
     /// Where the flavor could not be asked that: when it is asked again.

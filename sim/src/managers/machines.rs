@@ -1,5 +1,6 @@
 //! A provider whose instances run managers.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ struct Machine {
     refused_drains: u32,
     /// The drain is refused for as long as that other machine exists.
     drains_after: Option<usize>,
+    /// The provider refuses to destroy the machine until then.
+    undeletable_until: Option<Instant>,
     /// The health check fails until then, although the manager may be running.
     unhealthy_until: Option<Instant>,
     is_destroyed: bool,
@@ -219,14 +222,16 @@ impl Machines {
     }
 
     /// Makes two machines unhealthy for good, and leaves their managers running. With `in_order`, the flavor releases the second only
-    /// after the first, as Kubernetes does when only the first machine's etcd member has failed.
+    /// after the first, as Kubernetes does when only the first machine's etcd member has failed. Otherwise the provider fails for a while.
     pub(super) fn break_two(&self, in_order: bool) {
         let mut numbers: Vec<usize> = (1..self.lock().len()).collect();
         numbers.retain(|it| !self.lock()[*it].is_destroyed);
         let [first, second] =
             [(); 2].map(|()| numbers.remove(raft::between(0, numbers.len() as u64 - 1) as usize));
+        let outage_ends = Instant::now() + Duration::from_secs(raft::between(0, 240));
         for number in [first, second] {
             self.make_unhealthy(number, FOR_GOOD);
+            self.lock()[number].undeletable_until = Some(outage_ends).filter(|_| !in_order);
         }
         self.lock()[second].drains_after = in_order.then_some(first);
     }
@@ -266,14 +271,15 @@ impl Machines {
 
     /// The drain of a broken machine takes more calls than a slot may have replacements in an hour.
     fn refuses_drain(&self, number: usize) -> bool {
-        let mut all = self.lock();
-        if all[number].drains_after.is_some_and(|other| !all[other].is_destroyed) {
-            return true;
-        }
-        let machine = &mut all[number];
+        let machine = &mut self.lock()[number];
         let refuses = BROKEN_IMAGES.contains(&machine.image.as_str()) && machine.refused_drains < 5;
         machine.refused_drains += u32::from(refuses);
         refuses
+    }
+
+    fn is_needed(&self, number: usize) -> bool {
+        let all = self.lock();
+        all[number].drains_after.is_some_and(|other| !all[other].is_destroyed)
     }
 
     fn destroy(&self, number: usize) {
@@ -297,6 +303,7 @@ impl Machines {
             BROKEN_IMAGES.iter().any(|it| group.spec.template.instance.properties.as_json().contains(it));
         (if is_broken { group.is_stopped_by_failure() } else { group.phase.is_complete() })
             && group.roster.ready() == members
+            && group.roster.unwanted().is_empty()
             && all[1..].iter().filter(|it| !it.is_destroyed).count() == members
             && all.iter().all(|it| it.is_destroyed || it.is_healthy())
             && matches!(&leader.voter_sets()[..], [set] if set.len() == voters && set.is_subset(&running))
@@ -362,6 +369,18 @@ impl World for Machines {
                 return Outcome::Refused { message: "no such image".into(), retryable: true };
             }
             Task::Provision { .. } => self.provision(work),
+            Task::Destroy { instance, .. } if self.is_needed(number_of(&instance.id)) => {
+                work.notes.is_needed.store(true, Ordering::Relaxed);
+                return Outcome::Refused {
+                    message: "another member must be healthy first".into(),
+                    retryable: true,
+                };
+            }
+            Task::Destroy { instance, .. }
+                if self.lock()[number_of(&instance.id)].undeletable_until > Some(Instant::now()) =>
+            {
+                return Outcome::Refused { message: "the provider is down".into(), retryable: true };
+            }
             Task::Destroy { instance, .. } if self.refuses_drain(number_of(&instance.id)) => {
                 return Outcome::Refused { message: "still draining".into(), retryable: true };
             }

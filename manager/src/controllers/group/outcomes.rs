@@ -8,7 +8,7 @@ use model::answer::Denial;
 use model::command::{Manager, Verb};
 use model::intent::Task;
 use model::limits::{CRASH_BACKOFF, HEALTH_EVERY, OUT_OF_SIGHT};
-use model::observed::{Backoff, Flaps, HealthSample, Trouble, Unsure};
+use model::observed::{Backoff, Flaps, HealthSample, Refusals, Trouble, Unsure};
 use model::report::{Claim, Fact};
 use model::state::Occupied;
 use model::{
@@ -16,7 +16,7 @@ use model::{
     Slot, Timestamp,
 };
 
-use super::{Completion, FIRST_PAUSE, LAST_PAUSE, Reconciler, Refused, holder};
+use super::{Completion, FIRST_PAUSE, LAST_PAUSE, Reconciler, holder};
 use crate::reachability::is_fresh;
 use crate::task::SpawnBoxed;
 use crate::world::{Notes, Rejection, Upkeep, Verdict, World};
@@ -255,10 +255,13 @@ impl<W: World> Reconciler<W> {
         let has_failed_late = notes.has_failed_late.load(Ordering::Relaxed);
         let outcome = if has_failed_late { outcome } else { self.with_doubt(group, id, outcome, now) };
         let task = group.intents.get(&id).map(|intent| intent.task.clone());
-        if let Some(Task::Destroy { instance, .. }) =
-            task.as_ref().filter(|_| notes.is_needed.load(Ordering::Relaxed))
-        {
-            self.refused.remove(instance);
+        if let Some(Task::Destroy { instance, .. }) = &task {
+            let earlier = self.observed.conflicts.remove(instance);
+            if notes.is_needed.load(Ordering::Relaxed) {
+                self.refused.remove(instance);
+                let since = earlier.map_or(now, |it| it.since);
+                self.observed.conflicts.insert(instance.clone(), Refusals { since, last: now });
+            }
         }
         let not_before = now + Millis(notes.retry_after.get().map_or(0, |it| it.as_millis() as u64));
         match &outcome {
@@ -340,7 +343,7 @@ impl<W: World> Reconciler<W> {
 
     /// Notes that its end was tried without success.
     fn stayed(&mut self, instance: &InstanceRef, now: Timestamp) {
-        self.refused.entry(instance.clone()).or_insert(Refused { since: now, last: now }).last = now;
+        self.refused.entry(instance.clone()).or_insert(Refusals { since: now, last: now }).last = now;
     }
 
     fn on_done(&mut self, task: Option<Task>, instance: &InstanceId, group: &GroupState, now: Timestamp) {

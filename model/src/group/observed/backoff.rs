@@ -18,6 +18,13 @@ pub struct Backoff {
     pub message: String,
 }
 
+/// When the first and the latest of a series of refusals came.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Refusals {
+    pub since: Timestamp,
+    pub last: Timestamp,
+}
+
 /// An attempt whose outcome is not known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsure {

@@ -2,11 +2,10 @@
 
 use super::planner::Planner;
 use crate::failpoints::{Protection, is_left_out};
-use crate::group::observed::Backoff;
 use crate::group::remediation::Asked;
-use crate::ids::{InstanceRef, Slot};
+use crate::ids::InstanceRef;
 use crate::limits::MANAGERS_REST;
-use crate::state::Member;
+use crate::state::Verdict;
 use crate::time::Millis;
 
 impl Planner<'_> {
@@ -24,25 +23,26 @@ impl Planner<'_> {
         self.group.spec.healing.patience().max(MANAGERS_REST)
     }
 
-    /// Whether the member's manager has to leave even while another manager is missing. An interrupted machine would take its vote
-    /// along. A member that is not ready can itself be the reason why the missing manager does not come: it may hold the place in a
-    /// trial that empty slots wait for, or the flavor may refuse to release another machine before it.
+    /// Whether the member's manager has to leave even while another manager is missing.
     pub(super) fn is_retirement_urgent(&self, instance: &InstanceRef) -> bool {
-        let Some(member) = self.group.occupied(instance) else { return false };
-        let holds_the_trial = member.template == self.group.target && self.slots_reserved_for_target() > 0;
-        let is_blocking = !member.is_ready()
-            && (holds_the_trial || self.is_voterless_member_stuck())
-            && !is_left_out(Protection::BlockerLeaves);
-        is_blocking || self.group.care.mark(instance).asked == Some(Asked::Interrupted)
+        // An interrupted machine would take its vote along.
+        self.group.care.mark(instance).asked == Some(Asked::Interrupted)
+            || self.may_block_a_drain(instance) && !is_left_out(Protection::BlockerLeaves)
     }
 
-    /// Whether the destruction of a member without a voter has been failing for longer than a recovery may take.
-    fn is_voterless_member_stuck(&self) -> bool {
-        let is_stuck = |(slot, backoff): (&Slot, &Backoff)| {
-            let holder = self.group.roster.get(slot).and_then(Member::occupied);
-            backoff.since + self.managers_recovery_timeout() <= self.now
-                && holder.is_some_and(|it| self.lacks_a_voter(&it.instance))
+    /// Whether the flavor has refused to drain a member without a voter while this member was not ready, and for longer than a recovery
+    /// may take. Kubernetes and Swarm release no working member of their own quorum while another is broken, so each of the two would
+    /// wait for the other.
+    fn may_block_a_drain(&self, instance: &InstanceRef) -> bool {
+        let Some(member) = self.group.occupied(instance) else { return false };
+        let unready_since = match member.health {
+            Verdict::Ready => return false,
+            Verdict::Booting => member.since,
+            Verdict::Unhealthy { since } => since,
         };
-        self.observed.backoff.iter().any(is_stuck)
+        self.observed.conflicts.iter().any(|(other, refused)| {
+            refused.since.max(unready_since) + self.managers_recovery_timeout() <= refused.last
+                && self.lacks_a_voter(other)
+        })
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::joining::JOIN_TOKEN;
 use crate::cluster::retirement::Retirement;
 use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, Steer};
-use crate::group::observed::Backoff;
+use crate::group::observed::Refusals;
 use crate::group::spec::OnFailure;
 use crate::ids::NodeId;
 use crate::limits::{MANAGERS_REST, UNHEALTHY_FOR};
@@ -273,17 +273,18 @@ fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
     let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([unhealthy]);
     story.apply(Change::Report(report));
     story.apply(Change::Member(MemberOrder { group: web(), instance: a.clone(), order: Order::Replace }));
-    for (waited, is_urgent) in [(Millis::seconds(60), false), (UNHEALTHY_FOR, true)] {
-        story.now = since + waited;
-        story.look();
-        let (template, until) = (story.group().target, story.now + Millis::seconds(5));
-        let refused =
-            Backoff { since, failures: 3, capacity_refusals: 0, template, until, message: String::new() };
-        story
-            .observed
-            .health
-            .insert(a.clone(), HealthSample::after(None, Health::Unhealthy, String::new(), story.now));
-        story.observed.backoff.insert(Slot::Logical("b".into()), refused);
+    story.now = since + UNHEALTHY_FOR * 2;
+    story.look();
+    let sample = HealthSample::after(None, Health::Unhealthy, String::new(), story.now);
+    story.observed.health.insert(a.clone(), sample);
+    let recently = since + Millis::seconds(60);
+    for (first, last, is_urgent) in [
+        (since, since + UNHEALTHY_FOR, true),
+        (recently, since + UNHEALTHY_FOR, false),
+        // The drain was refused long before the member became unhealthy, but not for long afterwards.
+        (since - UNHEALTHY_FOR, recently, false),
+    ] {
+        story.observed.conflicts.insert(b.clone(), Refusals { since: first, last });
         let plan = story.plan();
         assert_eq!((plan.retire.contains(&a), plan.urgent.contains(&a)), (true, is_urgent), "{plan:?}");
     }
@@ -299,7 +300,7 @@ fn a_rollout_begins_with_a_demoted_manager() {
 }
 
 #[test]
-fn a_failed_member_does_not_wait_for_the_slots_that_wait_for_its_trial() {
+fn a_failed_member_that_waits_for_a_missing_manager_does_not_keep_it_from_being_created() {
     let named = |ids: &[&str]| Allocation::LogicalIds(ids.iter().copied().map(LogicalId::from).collect());
     let mut story = Story::new(managers("v1", named(&["a"]))).settles();
     join(&mut story);
@@ -314,12 +315,9 @@ fn a_failed_member_does_not_wait_for_the_slots_that_wait_for_its_trial() {
         join(&mut story);
         story.provider.iter_mut().skip(1).for_each(|(.., health)| *health = Health::Unhealthy);
         let plan = story.plan();
-        if !plan.retire.is_empty() {
-            assert_eq!((story.state.voters().count(), &plan.urgent), (2, &plan.retire), "{plan:?}");
-            return;
-        }
+        assert!(plan.urgent.is_empty(), "{plan:?}");
     }
-    panic!("the failed member was not replaced: {:?}", story.plan());
+    assert_eq!(story.state.voters().count(), 3, "{:?}", story.plan());
 }
 
 #[test]
