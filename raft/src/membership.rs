@@ -123,6 +123,15 @@ impl Replica {
         self.voter_sets().iter().any(|set| set.contains(&node))
     }
 
+    /// Whether a manager votes, or may do so again because the entry that takes its vote is not known to be committed.
+    pub(crate) fn may_vote(&self, node: NodeId) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        [&metrics.membership_config, &metrics.committed_membership_config]
+            .iter()
+            .any(|it| it.membership().voter_ids().any(|voter| voter == node.0))
+    }
+
     /// Adds a learner, and returns immediately.
     pub async fn add_learner(&self, node: NodeId, address: &str) -> Result<(), Error> {
         let added = self.raft.add_learner(node.0, BasicNode::new(address), false).await;

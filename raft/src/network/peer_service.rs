@@ -79,9 +79,9 @@ impl PeerService {
     }
 
     /// A removed member is accepted as long as its vote counts: the others may need it to complete the
-    /// removal.
+    /// removal. It can even be elected, and then has to replace this replica's uncommitted record of the change.
     fn belongs(&self, from: NodeId) -> Result<(), Status> {
-        if self.replica.published().state.removed.contains_key(&from) && !self.replica.votes(from) {
+        if self.replica.published().state.removed.contains_key(&from) && !self.replica.may_vote(from) {
             return Err(Status::permission_denied(format!("manager {from} was removed from the cluster")));
         }
         Ok(())

@@ -65,3 +65,9 @@ fn a_stack_is_not_at_rest_before_gc_has_removed_the_node_of_a_lost_machine() {
     let plan = Plan { story: Kind::Stacks, ..Plan::default() };
     assert_eq!(run(1_798_744_418_210, &plan).violations, Vec::<String>::new());
 }
+
+#[test]
+fn a_former_leader_follows_the_manager_whose_vote_it_had_begun_to_remove() {
+    let plan = Plan { story: Kind::Managers, ..Plan::default() };
+    assert_eq!(run(1029, &plan).violations, Vec::<String>::new());
+}
