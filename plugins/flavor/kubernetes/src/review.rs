@@ -37,8 +37,9 @@ pub(crate) fn is_due(now: Timestamp, (from, until): (Timestamp, Timestamp)) -> b
 }
 
 /// The Nodes whose machines are gone although `Lost` was never called, as happens when the leader fails at that moment. Their
-/// kubelets are silent, and they were either drained for destruction or have a working successor.
-pub(crate) fn stale_nodes(nodes: &[Node]) -> Vec<&Node> {
+/// kubelets are silent, and they were either drained for destruction or have a working successor. A working etcd member proves
+/// that the machine still exists: its drain may have failed at the removal of that member.
+pub(crate) fn stale_nodes<'a>(nodes: &'a [Node], membership: &Membership) -> Vec<&'a Node> {
     let slot = |node: &Node| [GROUP_LABEL, SLOT_LABEL].map(|key| node.labels().get(key).cloned());
     let is_successor = |new: &Node, old: &Node| {
         slot(new) == slot(old)
@@ -49,7 +50,8 @@ pub(crate) fn stale_nodes(nodes: &[Node]) -> Vec<&Node> {
     let is_replaced = |old: &Node| {
         old.annotations().contains_key(DRAINED) || nodes.iter().any(|new| is_successor(new, old))
     };
-    nodes.iter().filter(|it| readiness(it).0 == "Unknown" && is_replaced(it)).collect()
+    let runs_etcd = |node: &Node| membership.healthy().any(|it| it.name == node.name_any());
+    nodes.iter().filter(|it| readiness(it).0 == "Unknown" && is_replaced(it) && !runs_etcd(it)).collect()
 }
 
 pub(crate) fn etcd_findings(membership: &Membership) -> Vec<Finding> {
@@ -266,7 +268,7 @@ impl Cluster<'_> {
                 api.patch_node(&node.name_any(), patch).await?;
             }
         }
-        tidy_nodes(&api, &nodes).await?;
+        tidy_nodes(&api, &nodes, membership).await?;
         // `Lost` is missed when the leader's own machine is lost, and the first machine's Node has no slot by which to find a successor.
         for node in &nodes {
             let name = node.name_any();
@@ -314,8 +316,8 @@ impl Cluster<'_> {
     }
 }
 
-async fn tidy_nodes(api: &ApiServer, nodes: &[Node]) -> Result<(), String> {
-    for node in stale_nodes(nodes) {
+async fn tidy_nodes(api: &ApiServer, nodes: &[Node], membership: &Membership) -> Result<(), String> {
+    for node in stale_nodes(nodes, membership) {
         api.delete_node(&node.name_any()).await?;
     }
     for node in nodes.iter().filter(|it| readiness(it).0 == "True") {

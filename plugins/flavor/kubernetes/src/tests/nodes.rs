@@ -5,6 +5,7 @@ use kube::ResourceExt;
 use super::*;
 use crate::drain::{DRAINED, DRAINING, MAINTAINED, detaching_volume, has_returned, must_leave, undo_drain};
 use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name, proxy_hash, proxy_knows, short_hash};
+use crate::membership::{Member, Membership};
 use crate::review::{is_due, stale_nodes};
 
 fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> Node {
@@ -14,6 +15,25 @@ fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> N
         json!({"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}}),
     )
     .unwrap()
+}
+
+fn stale_names(nodes: &[Node], members: Vec<Member>) -> Vec<String> {
+    stale_nodes(nodes, &Membership(members)).iter().map(|it| it.name_any()).collect()
+}
+
+#[test]
+fn a_drained_node_stays_while_its_etcd_member_works() {
+    let nodes = ["running", "gone"].map(|it| node(it, it, 2020, "Unknown", json!({DRAINED: "true"})));
+    let member = |name: &str, trouble| Member {
+        id: 1,
+        name: name.into(),
+        address: None,
+        is_learner: false,
+        is_leader: false,
+        trouble,
+    };
+    let members = vec![member("running", None), member("gone", Some("unreachable".into()))];
+    assert_eq!(stale_names(&nodes, members), ["gone"]);
 }
 
 #[test]
@@ -28,10 +48,7 @@ fn a_silent_node_is_stale_only_if_it_was_drained_or_has_a_working_successor() {
         node("blocked", "4", 2020, "Unknown", json!({DRAINING: "x"})),
         node("draining", "3", 2020, "True", json!({DRAINING: "x"})),
     ];
-    assert_eq!(
-        stale_nodes(&nodes).iter().map(|it| it.name_any()).collect::<Vec<_>>(),
-        ["replaced", "destroyed"]
-    );
+    assert_eq!(stale_names(&nodes, Vec::new()), ["replaced", "destroyed"]);
 }
 
 #[test]
@@ -41,7 +58,7 @@ fn a_node_in_a_warm_pool_stays_when_its_slot_is_taken_until_it_is_destroyed() {
         node("discarded", "0", 2020, "Unknown", json!({MAINTAINED: "true", DRAINED: "true"})),
         node("new", "0", 2021, "True", json!({})),
     ];
-    assert_eq!(stale_nodes(&nodes).iter().map(|it| it.name_any()).collect::<Vec<_>>(), ["discarded"]);
+    assert_eq!(stale_names(&nodes, Vec::new()), ["discarded"]);
 }
 
 #[test]
