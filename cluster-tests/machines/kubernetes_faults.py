@@ -18,11 +18,13 @@ from clusters import (
     why,
     workers,
 )
-from support import check, repeating, run, until
+from support import check, repeating, replaced, run, until
 
 ROLE = "node-role.kubernetes.io/control-plane"
 WIPE = "mv /var/lib/etcd/member /root && pkill -KILL -x etcd"
 MANIFEST, ASIDE = "/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/etcd.yaml"
+# Without its peers, a learner cannot catch up and be promoted.
+BLOCK_PEERS = "for chain in INPUT OUTPUT; do iptables -I $chain -p tcp --dport 2380 -j DROP; done; echo blocked"
 
 
 def deleted_node(cluster):
@@ -99,11 +101,22 @@ def failed_join(cluster):
     """A replacement is destroyed while it is a learner, and its own replacement must get past that learner."""
     old = machines()[ADDRESSES[2]]
     run(LAB, "Terminate", ADDRESSES[2])
-    # Without its peers, the learner cannot catch up and be promoted.
-    block = "for chain in INPUT OUTPUT; do iptables -I $chain -p tcp --dport 2380 -j DROP; done; echo blocked"
-    until("the replacement is cut off", lambda: machines().get(ADDRESSES[2], old) != old and on(ADDRESSES[2], "sh", "-ec", block))
+    until("the replacement is cut off", lambda: machines().get(ADDRESSES[2], old) != old and on(ADDRESSES[2], "sh", "-ec", BLOCK_PEERS))
     until("there is a learner", lambda: any(it.get("isLearner") for it in etcd_members(ADDRESSES[0])), interval=0.2)
     return f"the next machine had joined after {cluster.lose(ADDRESSES[2])}"
+
+
+def failed_growth(cluster):
+    """While the control plane grows from one machine, the second gets a voting manager, and its etcd member stays a learner."""
+    infrakit("apply", "-", text=replaced(cluster.spec, ", ".join(ADDRESSES), ADDRESSES[0]))
+    until("one machine is left", lambda: machines().keys() & ADDRESSES == {ADDRESSES[0]})
+    infrakit("apply", "-", text=replaced(cluster.spec, "  Healing:\n", "  Healing:\n    BootDeadline: 100s\n"))
+    address = until("a second machine exists", lambda: min(machines().keys() & ADDRESSES[1:], default=None), interval=0.2)
+    until("it is cut off", lambda: on(address, "sh", "-ec", BLOCK_PEERS), interval=0.2)
+    until("there is a learner", lambda: any(it.get("isLearner") for it in etcd_members(ADDRESSES[0])))
+    duration = cluster.until_replaced(machines()[address])
+    infrakit("apply", "-", text=cluster.spec)
+    return f"that machine was replaced, and the cluster was whole after {duration}"
 
 
 def two_unhealthy(cluster):

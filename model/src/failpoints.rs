@@ -71,8 +71,10 @@ pub enum Protection {
     VotersRemain,
     /// A member whose manager has left is destroyed before the members with a voter.
     VoterlessFirst,
-    /// A manager does not wait for a missing one that its own machine keeps from coming.
-    BlockerLeaves,
+    /// A manager does not wait for a missing one if its own machine may be blocking the other's drain.
+    DrainBlockerLeaves,
+    /// Nor does it wait if its machine may be blocking the creation of the other's.
+    CreationBlockerLeaves,
     /// The failed first replacement in a quorum is replaced from the stable template.
     QuorumRestored,
     /// A failed check of a member that no listing has shown to this leader gives no verdict.
@@ -133,7 +135,7 @@ pub enum Protection {
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 24] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 25] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -154,7 +156,8 @@ pub const PROTECTIONS: [(&str, &[Protection]); 24] = [
     ("removal-committed", &[Protection::RemovalCommitted]),
     ("voters-remain", &[Protection::VotersRemain]),
     ("voterless-first", &[Protection::VoterlessFirst]),
-    ("blocker-leaves", &[Protection::BlockerLeaves]),
+    ("drain-blocker-leaves", &[Protection::DrainBlockerLeaves]),
+    ("creation-blocker-leaves", &[Protection::CreationBlockerLeaves]),
     ("quorum-restored", &[Protection::QuorumRestored]),
     ("data-guard", &[Protection::DataGuard]),
     ("prune-waits", &[Protection::PruneWaits]),

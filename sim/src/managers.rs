@@ -117,5 +117,8 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
     for what in [TWO_UNHEALTHY, TWO_IN_ORDER] {
         step(what, declare(GroupSpec { healing, ..spec(&names, "v2") }), 3, 3).await?;
     }
-    Ok(())
+    let healing = Healing { boot_deadline: Some(Millis::seconds(40)), ..healing };
+    step("a resize", declare(GroupSpec { healing, ..spec(&names[..1], "v2") }), 1, 1).await?;
+    machines.break_next_boot();
+    step("a failed boot during growth", declare(GroupSpec { healing, ..spec(&names, "v2") }), 3, 3).await
 }

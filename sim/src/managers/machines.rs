@@ -1,6 +1,6 @@
 //! A provider whose instances run managers.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ struct Machine {
     refused_drains: u32,
     /// The drain is refused for as long as that other machine exists.
     drains_after: Option<usize>,
+    /// The machine never finishes joining, and no other machine is created while it exists.
+    blocks_creation: bool,
     /// The provider refuses to destroy the machine until then.
     undeletable_until: Option<Instant>,
     /// The health check fails until then, although the manager may be running.
@@ -55,7 +57,9 @@ struct Machine {
 
 impl Machine {
     fn is_healthy(&self) -> bool {
-        self.image != FAILS_LATE && self.unhealthy_until.is_none_or(|it| it <= Instant::now())
+        self.image != FAILS_LATE
+            && !self.blocks_creation
+            && self.unhealthy_until.is_none_or(|it| it <= Instant::now())
     }
 }
 
@@ -64,6 +68,7 @@ impl Machine {
 pub(super) struct Machines {
     all: Arc<Mutex<Vec<Machine>>>,
     violations: Arc<Mutex<Vec<String>>>,
+    next_blocks_creation: Arc<AtomicBool>,
     net: Net,
     clock: Clock,
 }
@@ -95,6 +100,7 @@ impl Machines {
         let machines = Self {
             all: Arc::new(Mutex::new(vec![Machine { node: Some(SEED), ..Machine::default() }])),
             violations: Arc::default(),
+            next_blocks_creation: Arc::default(),
             net: Net::default(),
             clock: Clock::simulated(Timestamp(1_000_000_000)),
         };
@@ -236,6 +242,11 @@ impl Machines {
         self.lock()[second].drains_after = in_order.then_some(first);
     }
 
+    /// The next machine's manager joins, and the rest of its boot hangs, like a Kubernetes machine whose etcd member stays a learner.
+    pub(super) fn break_next_boot(&self) {
+        self.next_blocks_creation.store(true, Ordering::Relaxed);
+    }
+
     fn make_unhealthy(&self, number: usize, duration: Duration) {
         let until = &mut self.lock()[number].unhealthy_until;
         *until = (*until).max(Some(Instant::now() + duration));
@@ -246,6 +257,11 @@ impl Machines {
         self.leader().map(|(_, it)| it.published().state.voters().count())
     }
 
+    fn is_creation_blocked(&self, work: &Work) -> bool {
+        let is_other = |it: &Machine| it.tags.get(tags::INTENT) != Some(&work.token);
+        self.lock().iter().any(|it| it.blocks_creation && !it.is_destroyed && is_other(it))
+    }
+
     fn provision(&self, work: &Work) -> InstanceId {
         let mut all = self.lock();
         if let Some(number) = all.iter().position(|it| it.tags.get(tags::INTENT) == Some(&work.token)) {
@@ -253,7 +269,13 @@ impl Machines {
         }
         let image = work.known.template.instance.properties.as_json().trim_matches('"').to_owned();
         let (machines, number) = (self.clone(), all.len());
-        all.push(Machine { tags: work.tags.clone(), image: image.clone(), ..Machine::default() });
+        let blocks_creation = self.next_blocks_creation.swap(false, Ordering::Relaxed);
+        all.push(Machine {
+            tags: work.tags.clone(),
+            image: image.clone(),
+            blocks_creation,
+            ..Machine::default()
+        });
         tokio::spawn(async move {
             sleep_between(200, 5000).await;
             if image == FAILS_EARLY {
@@ -367,6 +389,9 @@ impl World for Machines {
         let id = match &work.intent.task {
             Task::Provision { .. } if work.known.template.instance.properties.as_json().contains(MISSING) => {
                 return Outcome::Refused { message: "no such image".into(), retryable: true };
+            }
+            Task::Provision { .. } if self.is_creation_blocked(work) => {
+                return Outcome::Refused { message: "another machine is joining".into(), retryable: true };
             }
             Task::Provision { .. } => self.provision(work),
             Task::Destroy { instance, .. } if self.is_needed(number_of(&instance.id)) => {

@@ -5,7 +5,7 @@ use crate::failpoints::{Protection, is_left_out};
 use crate::group::remediation::Asked;
 use crate::ids::InstanceRef;
 use crate::limits::MANAGERS_REST;
-use crate::state::Verdict;
+use crate::state::{Member, Verdict};
 use crate::time::Millis;
 
 impl Planner<'_> {
@@ -27,7 +27,16 @@ impl Planner<'_> {
     pub(super) fn is_retirement_urgent(&self, instance: &InstanceRef) -> bool {
         // An interrupted machine would take its vote along.
         self.group.care.mark(instance).asked == Some(Asked::Interrupted)
-            || self.may_block_a_drain(instance) && !is_left_out(Protection::BlockerLeaves)
+            || self.may_block_a_creation(instance) && !is_left_out(Protection::CreationBlockerLeaves)
+            || self.may_block_a_drain(instance) && !is_left_out(Protection::DrainBlockerLeaves)
+    }
+
+    /// Whether the member has never been ready, and an empty slot cannot be filled. A manager can join before its machine has booted, and
+    /// Kubernetes admits no further machine while the etcd member of that one does not work.
+    fn may_block_a_creation(&self, instance: &InstanceRef) -> bool {
+        let is_empty = |slot| self.group.roster.get(slot).is_none_or(Member::is_free);
+        self.group.occupied(instance).is_some_and(|it| !it.health.is_settled())
+            && self.observed.backoff.keys().any(is_empty)
     }
 
     /// Whether the flavor has refused to drain a member without a voter while this member was not ready, and for longer than a recovery
