@@ -118,11 +118,6 @@ impl Replica {
         self.voter_sets().len() > 1
     }
 
-    /// Whether a manager votes, before or after a change that is under way.
-    pub(crate) fn votes(&self, node: NodeId) -> bool {
-        self.voter_sets().iter().any(|set| set.contains(&node))
-    }
-
     /// Whether a manager votes, or may do so again because the entry that takes its vote is not known to be committed.
     pub(crate) fn may_vote(&self, node: NodeId) -> bool {
         let metrics = self.raft.server_metrics();

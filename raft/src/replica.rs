@@ -315,8 +315,8 @@ impl Replica {
             }
             let mut metrics = self.raft.server_metrics();
             // The removal is recorded first, and the others cannot complete it without a vote that still
-            // counts.
-            while self.votes(me) {
+            // counts. An uncommitted change is not enough: a leader that crashes can lose it.
+            while self.may_vote(me) {
                 if metrics.changed().await.is_err() {
                     std::future::pending::<()>().await;
                 }

@@ -31,7 +31,7 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("removal-committed", Managers, &[], 501, "while its manager still voted"),
     ("voters-remain", Managers, &[], 501, "only one voter was left"),
     ("voterless-first", Managers, &[], 506, "healthy voters after a rollout"),
-    ("drain-blocker-leaves", Managers, &[], 504, "healthy voters after two unhealthy machines that"),
+    ("drain-blocker-leaves", Managers, &[], 501, "healthy voters after two unhealthy machines that"),
     ("creation-blocker-leaves", Managers, &[], 501, "healthy voters after a failed boot"),
     ("quorum-restored", Managers, &[], 501, "after a broken template"),
     ("data-guard", Objects, &[], 501, "was replaced by the empty"),

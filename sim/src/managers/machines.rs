@@ -437,3 +437,6 @@ impl World for Machines {
         Vec::new()
     }
 }
+
+#[cfg(test)]
+mod tests;
