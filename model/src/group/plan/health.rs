@@ -255,13 +255,21 @@ impl Planner<'_> {
         let asked: BTreeSet<&InstanceRef> = self.plan.ask.iter().map(|(_, instance)| instance).collect();
         let last = self.observed.patrolled.as_ref();
         let roster = &self.group.roster;
-        let round = roster.taken(last).chain(roster.taken(None).take_while(|(slot, _)| Some(*slot) <= last));
-        let members = round.flat_map(|it| self.running_in(it.0).cloned().chain(self.resting_in(it)));
-        let is_due = |it: &RunningMember<'_>| {
-            it.is_ready() && !it.unreachable && !asked.contains(it.instance) && self.not_running(it).is_none()
+        let turn = |skipped: &BTreeSet<&InstanceRef>| -> Vec<_> {
+            let round =
+                roster.taken(last).chain(roster.taken(None).take_while(|(slot, _)| Some(*slot) <= last));
+            let members = round.flat_map(|it| self.running_in(it.0).cloned().chain(self.resting_in(it)));
+            let is_due = |it: &RunningMember<'_>| {
+                it.is_ready()
+                    && !it.unreachable
+                    && !skipped.contains(it.instance)
+                    && self.not_running(it).is_none()
+            };
+            members.filter(is_due).take(batch).map(|it| (it.slot.clone(), it.instance.clone())).collect()
         };
-        let turn = members.filter(is_due).take(batch);
-        self.plan.patrol = turn.map(|it| (it.slot.clone(), it.instance.clone())).collect();
+        let others = turn(&asked);
+        // Healing waits for a round, so there has to be one even if a rollout checks every ready member anyway.
+        self.plan.patrol = if others.is_empty() { turn(&BTreeSet::new()) } else { others };
         self.wake(self.now + every);
     }
 
