@@ -99,7 +99,11 @@ pub struct Notes {
     pub not_drained: OnceLock<String>,
     /// The flavor refused the drain because the member is still needed. Time that passes like this does not count as a failing drain.
     pub is_needed: AtomicBool,
-    /// The tags that the flavor prepared for what is made.
+    /// The flavor names the member's own workloads as the reason, so replacing another member would not help.
+    pub is_held_by_workloads: AtomicBool,
+    /// The flavor refused to prepare the instance, although its properties are valid.
+    pub is_unprepared: AtomicBool,
+    /// The tags that the flavor prepared for the new instance.
     pub prepared: OnceLock<Tags>,
     /// How many refusals for lack of capacity or quota the outcome counts as.
     pub capacity_refusals: AtomicU32,

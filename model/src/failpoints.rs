@@ -75,6 +75,10 @@ pub enum Protection {
     DrainBlockerLeaves,
     /// Nor does it wait if its machine may be blocking the creation of the other's.
     CreationBlockerLeaves,
+    /// An outdated member that may be blocking a rollout's drain is replaced without `Healing.Replace`.
+    RolloutBlockerReplaced,
+    /// A drain that waits for the member's own workloads does not let a second manager leave.
+    WorkloadsAreNoDeadlock,
     /// The failed first replacement in a quorum is replaced from the stable template.
     QuorumRestored,
     /// A failed check of a member that no listing has shown to this leader gives no verdict.
@@ -135,7 +139,7 @@ pub enum Protection {
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 25] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 27] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -158,6 +162,8 @@ pub const PROTECTIONS: [(&str, &[Protection]); 25] = [
     ("voterless-first", &[Protection::VoterlessFirst]),
     ("drain-blocker-leaves", &[Protection::DrainBlockerLeaves]),
     ("creation-blocker-leaves", &[Protection::CreationBlockerLeaves]),
+    ("rollout-blocker-replaced", &[Protection::RolloutBlockerReplaced]),
+    ("workloads-are-no-deadlock", &[Protection::WorkloadsAreNoDeadlock]),
     ("quorum-restored", &[Protection::QuorumRestored]),
     ("data-guard", &[Protection::DataGuard]),
     ("prune-waits", &[Protection::PruneWaits]),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::command::Declaration;
 use model::joining::JOIN_TOKEN;
 use model::limits::MANAGERS_REST;
-use model::spec::{Healing, Template, Updating};
+use model::spec::{Amount, Healing, Template, Updating};
 use model::{Allocation, Answer, Change, GroupSpec, Millis, Opaque, Part};
 use tokio::time::{Instant, sleep};
 
@@ -21,6 +21,8 @@ const ROLLOUT: &str = "a rollout";
 const TWO_UNHEALTHY: &str = "two unhealthy machines";
 /// If the wrong manager leaves first, the other has to follow, which leaves one voter.
 const TWO_IN_ORDER: &str = "two unhealthy machines that must go in order";
+/// The broken machine has to go first, although the group has no `Healing.Replace`.
+const BLOCKED_ROLLOUT: &str = "a rollout that a broken machine blocks";
 
 fn spec(names: &[u64], image: &str) -> GroupSpec {
     let part = |plugin: &str, text| Part {
@@ -55,9 +57,11 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
         let began = Instant::now();
         let faults = raft::between(0, u64::from(plan.faults) / 4);
         let had_three = voters >= 3 && machines.voters() >= Some(3);
-        let keeps_two = || {
-            had_three && (what != TWO_IN_ORDER || began.elapsed() < Duration::from_millis(MANAGERS_REST.0))
-        };
+        let deadlocks = [TWO_IN_ORDER, BLOCKED_ROLLOUT].contains(&what);
+        let keeps_two =
+            || had_three && (!deadlocks || began.elapsed() < Duration::from_millis(MANAGERS_REST.0));
+        // That step first has to end a deadlock, and then contains a whole rollout.
+        let timeout = if what == BLOCKED_ROLLOUT { 2 * STEP_TIMEOUT } else { STEP_TIMEOUT };
         let mut injected = Vec::new();
         let work = async {
             let answer = machines.submit(change).await;
@@ -87,7 +91,7 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
             biased;
             () = watch => Err(format!("only one voter was left after {what}")),
             () = work => Ok(()),
-            () = sleep(STEP_TIMEOUT) => Err(format!("there are no {voters} healthy voters after {what}")),
+            () = sleep(timeout) => Err(format!("there are no {voters} healthy voters after {what}")),
         };
         for fault in injected.into_iter().chain(killed) {
             *run.faults.entry(fault).or_default() += 1;
@@ -110,15 +114,23 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
     let broken = BROKEN_IMAGES[raft::between(0, BROKEN_IMAGES.len() as u64 - 1) as usize];
     step("a broken template", declare(spec(&names, broken)), 3, 3).await?;
     step(ROLLOUT, declare(spec(&names, "v2")), 3, 3).await?;
-    let names = Vec::from_iter(unused.take(3));
+    let mut names = Vec::from_iter(unused.by_ref().take(3));
     step("a renaming", declare(spec(&names, "v2")), 3, 3).await?;
     let healing =
         Healing { replace: Some(true), unhealthy_for: Some(Millis::seconds(30)), ..Healing::default() };
     for what in [TWO_UNHEALTHY, TWO_IN_ORDER] {
         step(what, declare(GroupSpec { healing, ..spec(&names, "v2") }), 3, 3).await?;
     }
-    let healing = Healing { boot_deadline: Some(Millis::seconds(40)), ..healing };
+    // The breaker counts empty slots too.
+    let max_unhealthy = Some(Amount::Members(3));
+    let healing = Healing { boot_deadline: Some(Millis::seconds(40)), max_unhealthy, ..healing };
     step("a resize", declare(GroupSpec { healing, ..spec(&names[..1], "v2") }), 1, 1).await?;
-    machines.break_next_boot();
-    step("a failed boot during growth", declare(GroupSpec { healing, ..spec(&names, "v2") }), 3, 3).await
+    // The broken machine is the second of three or the third of five, whose departure lowers the fault tolerance.
+    names.extend(unused.take(2 * raft::between(0, 1) as usize));
+    let (size, grown) = (names.len(), GroupSpec { healing, ..spec(&names, "v2") });
+    machines.break_boot_after(size / 2 - 1);
+    step("a failed boot during growth", declare(grown), size, size).await?;
+    let healing = Healing { replace: None, ..healing };
+    machines.block_next_drain();
+    step(BLOCKED_ROLLOUT, declare(GroupSpec { healing, ..spec(&names, "v3") }), size, size).await
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::answer::Admission;
-use model::limits::{HEALTH_EVERY, LARGEST_BATCH, MANAGERS_REST};
+use model::limits::{HEALTH_EVERY, LARGEST_BATCH};
 use model::observed::{HealthSample, Observed, Refusals, Scope, View};
 use model::plan::Wait;
 use model::report::{Fact, Report};
@@ -285,7 +285,9 @@ impl<W: World> Reconciler<W> {
         self.observed.held_off.retain(|_, backoff| now < backoff.until + LAST_PAUSE);
         self.strays.retain(|instance, _| self.observed.held_off.contains_key(instance));
         self.refused.retain(|_, refused| now < refused.last + LAST_PAUSE + LAST_PAUSE);
-        self.observed.conflicts.retain(|_, refused| now < refused.last + MANAGERS_REST);
+        // A series of refusals outlasts the time for which a rollout waits for an unhealthy manager.
+        self.observed.conflicts.retain(|instance, _| group.occupied(instance).is_some());
+        self.observed.unprepared.retain(|slot| self.observed.backoff.contains_key(slot));
         let State { cluster: Some(cluster), lineages, .. } = &*published.state else { return };
         let mut has_looked = false;
         for plugin in needed {

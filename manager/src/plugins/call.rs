@@ -120,7 +120,10 @@ impl Plugins {
             flavor.prepare(for_flavor, base.clone(), allocation, index).await
         };
         let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
-        span.ended(self.storing(&template.flavor, &work.group, &work.lease, call).await)
+        let prepared = span.ended(self.storing(&template.flavor, &work.group, &work.lease, call).await);
+        let is_unprepared = prepared.as_ref().is_err_and(|it| it.class != Class::InvalidSpec);
+        work.notes.is_unprepared.store(is_unprepared, Ordering::Relaxed);
+        prepared
     }
 
     /// Refuses the work while a plugin has another major version than the spec requires.
@@ -209,7 +212,9 @@ impl Plugins {
                         error.class == Class::Conflict && work.keeps_needed_member(),
                         Ordering::Relaxed,
                     );
-                    // Half drained, it is of no use any more: its end is not taken back, whatever is planned next.
+                    let is_held = error.message.contains(spi::HELD_BY_WORKLOADS);
+                    work.notes.is_held_by_workloads.store(is_held, Ordering::Relaxed);
+                    // A member that is partly drained no longer serves, so its destruction is not cancelled by a later plan.
                     return match error.class {
                         Class::Unsure => unsure(&template.flavor, &error),
                         _ => retried(&template.flavor, &error),

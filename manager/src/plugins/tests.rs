@@ -100,7 +100,9 @@ impl spi::Flavors for Careless {
             return Err(spi::Error::unsure("its work is on its way"));
         }
         if self.is_needed.load(Ordering::SeqCst) {
-            return Err(spi::Error::new(Class::Conflict, "the others would have no quorum"));
+            let is_busy = properties.as_json().contains("busy");
+            let why = if is_busy { spi::HELD_BY_WORKLOADS } else { "the others would have no quorum" };
+            return Err(spi::Error::new(Class::Conflict, format!("it cannot leave: {why}")));
         }
         let keeps = self.keeps.load(Ordering::SeqCst);
         if keeps { Err(spi::Error::internal(format!("not now: {}", properties.as_json()))) } else { Ok(()) }
@@ -308,6 +310,11 @@ async fn a_member_that_cannot_be_drained_stays_unless_an_operator_has_waited_for
     let outcome = stage.plugins.perform(&waited_for).await;
     assert!(matches!(outcome, Outcome::Refused { retryable: true, .. }), "{outcome:?}");
     assert!(waited_for.notes.is_needed.load(Ordering::SeqCst));
+    assert!(!waited_for.notes.is_held_by_workloads.load(Ordering::SeqCst));
+    let mut busy = Work { notes: Arc::default(), ..waited_for.clone() };
+    Arc::make_mut(&mut busy.known).template.flavor.properties = Opaque::from_json(r#"{"busy":true}"#);
+    stage.plugins.perform(&busy).await;
+    assert!(busy.notes.is_held_by_workloads.load(Ordering::SeqCst));
     assert!(Work { must_drain: true, ..waited_for.clone() }.stays_undrained(false));
     assert!(!Work { group_ends: true, ..waited_for.clone() }.stays_undrained(true));
     assert!(!Work { refused_for, ..terminated }.stays_undrained(true), "drains are skipped");

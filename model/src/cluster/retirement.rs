@@ -8,7 +8,8 @@ use crate::state::State;
 /// The conditions under which a manager leaves the cluster because its machine is to be destroyed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retirement {
-    /// The manager leaves before a successor has joined, or gets none, and no other manager is missing.
+    /// The manager leaves before a successor has joined, or gets none, so fault tolerance may drop. While another manager is missing,
+    /// that is allowed only for an urgent retirement.
     pub stop_first: bool,
     /// How many voters must remain, unless the manager is down.
     ///
@@ -27,6 +28,6 @@ impl Retirement {
             return Self { stop_first: slot.is_none_or(|member| member.incoming.is_none()), min_voters: 0 };
         }
         let waits = !is_urgent && !is_left_out(Protection::VotersRemain);
-        Self { stop_first: false, min_voters: if waits { majority(group.desired()) } else { 0 } }
+        Self { stop_first: is_urgent, min_voters: if waits { majority(group.desired()) } else { 0 } }
     }
 }

@@ -79,8 +79,10 @@ pub struct Observed {
     /// Instances without a slot that could not be destroyed, or do not show their label, and when that is
     /// tried again.
     pub held_off: BTreeMap<InstanceRef, Backoff>,
-    /// Members whose flavor keeps refusing their drain with a `Conflict`.
+    /// Members whose flavor refused their latest drains with a `Conflict` that other members may have caused.
     pub conflicts: BTreeMap<InstanceRef, Refusals>,
+    /// The slots in `backoff` whose flavor refused to prepare the latest instance.
+    pub unprepared: BTreeSet<Slot>,
     /// Whether members of the first template get the second one while they run, as their flavor has said.
     pub in_place: BTreeMap<(Revision, Revision), bool>,
     /// Where the flavor could not be asked that: when it is asked again.

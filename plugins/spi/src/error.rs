@@ -7,6 +7,9 @@ use model::Problem;
 /// What the message of an error contains when the work continues in the plugin, and a repeated call will join it.
 pub const STILL_RUNNING: &str = "is still running";
 
+/// What the message of a drain's [`Class::Conflict`] contains when the cause is the member's own work, not the state of other members.
+pub const HELD_BY_WORKLOADS: &str = "held by its workloads";
+
 /// The error of a plugin call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]

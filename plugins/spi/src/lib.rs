@@ -131,7 +131,7 @@ pub use call::{Call, Epoch, since_boot};
 pub use client::Client;
 pub use context::{AddOnStatus, Context, CredentialsRequest, Peer, PeerMember, Review, Scope, SecretValues};
 pub use directory::{Directory, Found};
-pub use error::{Class, Error, STILL_RUNNING};
+pub use error::{Class, Error, HELD_BY_WORKLOADS, STILL_RUNNING};
 pub use file::{read_limited, replace_file};
 pub use finding::Finding;
 pub use generation::Generation;

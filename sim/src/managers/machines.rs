@@ -1,6 +1,6 @@
 //! A provider whose instances run managers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ struct Machine {
     drains_after: Option<usize>,
     /// The machine never finishes joining, and no other machine is created while it exists.
     blocks_creation: bool,
-    /// The provider refuses to destroy the machine until then.
+    /// Until then, the machine's workloads hold its drain if its number is even. Otherwise the provider refuses to destroy it.
     undeletable_until: Option<Instant>,
     /// The health check fails until then, although the manager may be running.
     unhealthy_until: Option<Instant>,
@@ -68,7 +68,9 @@ impl Machine {
 pub(super) struct Machines {
     all: Arc<Mutex<Vec<Machine>>>,
     violations: Arc<Mutex<Vec<String>>>,
-    next_blocks_creation: Arc<AtomicBool>,
+    /// The number of the machine whose boot hangs. That is never the seed's.
+    hanging_boot: Arc<AtomicUsize>,
+    next_drain_is_blocked: Arc<AtomicBool>,
     net: Net,
     clock: Clock,
 }
@@ -100,7 +102,8 @@ impl Machines {
         let machines = Self {
             all: Arc::new(Mutex::new(vec![Machine { node: Some(SEED), ..Machine::default() }])),
             violations: Arc::default(),
-            next_blocks_creation: Arc::default(),
+            hanging_boot: Arc::default(),
+            next_drain_is_blocked: Arc::default(),
             net: Net::default(),
             clock: Clock::simulated(Timestamp(1_000_000_000)),
         };
@@ -228,10 +231,9 @@ impl Machines {
     }
 
     /// Makes two machines unhealthy for good, and leaves their managers running. With `in_order`, the flavor releases the second only
-    /// after the first, as Kubernetes does when only the first machine's etcd member has failed. Otherwise the provider fails for a while.
+    /// after the first, as Kubernetes does when only the first machine's etcd member has failed. Otherwise neither can be destroyed for a while.
     pub(super) fn break_two(&self, in_order: bool) {
-        let mut numbers: Vec<usize> = (1..self.lock().len()).collect();
-        numbers.retain(|it| !self.lock()[*it].is_destroyed);
+        let mut numbers = self.existing();
         let [first, second] =
             [(); 2].map(|()| numbers.remove(raft::between(0, numbers.len() as u64 - 1) as usize));
         let outage_ends = Instant::now() + Duration::from_secs(raft::between(0, 240));
@@ -242,9 +244,20 @@ impl Machines {
         self.lock()[second].drains_after = in_order.then_some(first);
     }
 
-    /// The next machine's manager joins, and the rest of its boot hangs, like a Kubernetes machine whose etcd member stays a learner.
-    pub(super) fn break_next_boot(&self) {
-        self.next_blocks_creation.store(true, Ordering::Relaxed);
+    /// After that many working machines, the next one's manager joins and the rest of its boot hangs, like a Kubernetes machine whose
+    /// etcd member stays a learner.
+    pub(super) fn break_boot_after(&self, working: usize) {
+        self.hanging_boot.store(self.lock().len() + working, Ordering::Relaxed);
+    }
+
+    /// Another machine breaks for good during the next drain, which is refused until that machine is gone.
+    pub(super) fn block_next_drain(&self) {
+        self.next_drain_is_blocked.store(true, Ordering::Relaxed);
+    }
+
+    /// The numbers of the group's machines.
+    fn existing(&self) -> Vec<usize> {
+        self.lock().iter().enumerate().skip(1).filter(|(_, it)| !it.is_destroyed).map(|(it, _)| it).collect()
     }
 
     fn make_unhealthy(&self, number: usize, duration: Duration) {
@@ -269,7 +282,7 @@ impl Machines {
         }
         let image = work.known.template.instance.properties.as_json().trim_matches('"').to_owned();
         let (machines, number) = (self.clone(), all.len());
-        let blocks_creation = self.next_blocks_creation.swap(false, Ordering::Relaxed);
+        let blocks_creation = self.hanging_boot.load(Ordering::Relaxed) == number;
         all.push(Machine {
             tags: work.tags.clone(),
             image: image.clone(),
@@ -281,7 +294,16 @@ impl Machines {
             if image == FAILS_EARLY {
                 return;
             }
-            let answer = machines.submit(Change::Join { manager: manager_on(number), token: None }).await;
+            let destroyed = async {
+                while !machines.lock()[number].is_destroyed {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            let answer = tokio::select! {
+                biased;
+                () = destroyed => return,
+                answer = machines.submit(Change::Join { manager: manager_on(number), token: None }) => answer,
+            };
             let Answer::Joined(node) = answer else { panic!("{answer:?}") };
             machines.lock()[number].node = Some(node);
             if image != BLOCKS_PORT {
@@ -300,6 +322,12 @@ impl Machines {
     }
 
     fn is_needed(&self, number: usize) -> bool {
+        if self.next_drain_is_blocked.swap(false, Ordering::Relaxed) {
+            let others = Vec::from_iter(self.existing().into_iter().filter(|it| *it != number));
+            let broken = others[raft::between(0, others.len() as u64 - 1) as usize];
+            self.make_unhealthy(broken, FOR_GOOD);
+            self.lock()[number].drains_after = Some(broken);
+        }
         let all = self.lock();
         all[number].drains_after.is_some_and(|other| !all[other].is_destroyed)
     }
@@ -391,6 +419,7 @@ impl World for Machines {
                 return Outcome::Refused { message: "no such image".into(), retryable: true };
             }
             Task::Provision { .. } if self.is_creation_blocked(work) => {
+                work.notes.is_unprepared.store(true, Ordering::Relaxed);
                 return Outcome::Refused { message: "another machine is joining".into(), retryable: true };
             }
             Task::Provision { .. } => self.provision(work),
@@ -404,7 +433,11 @@ impl World for Machines {
             Task::Destroy { instance, .. }
                 if self.lock()[number_of(&instance.id)].undeletable_until > Some(Instant::now()) =>
             {
-                return Outcome::Refused { message: "the provider is down".into(), retryable: true };
+                let is_held = number_of(&instance.id).is_multiple_of(2);
+                work.notes.is_needed.store(is_held, Ordering::Relaxed);
+                work.notes.is_held_by_workloads.store(is_held, Ordering::Relaxed);
+                let message = if is_held { "a pod cannot be evicted" } else { "the provider is down" };
+                return Outcome::Refused { message: message.into(), retryable: true };
             }
             Task::Destroy { instance, .. } if self.refuses_drain(number_of(&instance.id)) => {
                 return Outcome::Refused { message: "still draining".into(), retryable: true };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use model::answer::Denial;
 use model::command::{Manager, Verb};
+use model::failpoints::{Protection, is_left_out};
 use model::intent::Task;
 use model::limits::{CRASH_BACKOFF, HEALTH_EVERY, OUT_OF_SIGHT};
 use model::observed::{Backoff, Flaps, HealthSample, Refusals, Trouble, Unsure};
@@ -259,8 +260,12 @@ impl<W: World> Reconciler<W> {
             let earlier = self.observed.conflicts.remove(instance);
             if notes.is_needed.load(Ordering::Relaxed) {
                 self.refused.remove(instance);
-                let since = earlier.map_or(now, |it| it.since);
-                self.observed.conflicts.insert(instance.clone(), Refusals { since, last: now });
+                if !notes.is_held_by_workloads.load(Ordering::Relaxed)
+                    || is_left_out(Protection::WorkloadsAreNoDeadlock)
+                {
+                    let since = earlier.map_or(now, |it| it.since);
+                    self.observed.conflicts.insert(instance.clone(), Refusals { since, last: now });
+                }
             }
         }
         let not_before = now + Millis(notes.retry_after.get().map_or(0, |it| it.as_millis() as u64));
@@ -289,9 +294,12 @@ impl<W: World> Reconciler<W> {
                             true => now + self.count_late_failure(group, &slot, template, now),
                             false => not_before,
                         };
-                        let backoff = self.hold_slot(slot, template, 1, now, message.clone());
+                        let backoff = self.hold_slot(slot.clone(), template, 1, now, message.clone());
                         backoff.capacity_refusals += capacity_refusals;
                         backoff.until = backoff.until.max(not_before);
+                        if notes.is_unprepared.load(Ordering::Relaxed) {
+                            self.observed.unprepared.insert(slot);
+                        }
                     }
                     Some(Task::Label { instance, template }) => {
                         let instance = InstanceRef::new(group.plugin_of(template), &instance);
@@ -515,6 +523,7 @@ impl<W: World> Reconciler<W> {
         let until = now + if more == 0 { FIRST_PAUSE } else { pause_after(failures) };
         let capacity_refusals = before.map_or(0, |before| before.capacity_refusals);
         let backoff = Backoff { since, failures, capacity_refusals, template, until, message };
+        self.observed.unprepared.remove(&slot);
         self.observed.backoff.remove(&slot);
         self.observed.backoff.entry(slot).or_insert(backoff)
     }

@@ -7,14 +7,19 @@ use crate::ids::Revision;
 use crate::limits::{HEALTH_EVERY, LONGEST_CALL};
 
 impl<'a> Planner<'a> {
-    /// Whether members of this template get the target's while they run; none until their flavor has said so. Nobody
-    /// else can change by the flavor's part alone.
-    pub(super) fn is_updated_in_place(&mut self, template: Revision) -> Option<bool> {
+    /// Whether members of this template are updated to the target while they run; none until their flavor has answered. That is possible
+    /// only if the templates differ in nothing but the flavor's properties.
+    pub(super) fn known_in_place(&self, template: Revision) -> Option<bool> {
         if self.observed.bounds.level < 2 || !self.group.differs_by_flavor(template) {
             return Some(false);
         }
+        self.observed.in_place.get(&(template, self.group.target)).copied()
+    }
+
+    /// Like [`Planner::known_in_place`], and asks the flavor if it has not answered yet.
+    pub(super) fn is_updated_in_place(&mut self, template: Revision) -> Option<bool> {
         let change = (template, self.group.target);
-        let told = self.observed.in_place.get(&change).copied();
+        let told = self.known_in_place(template);
         if told.is_none() {
             let flavor = self.group.template().template.flavor.plugin.clone();
             let failed = self.observed.not_compared.get(&change).filter(|it| self.now < it.until);

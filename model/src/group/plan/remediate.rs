@@ -114,7 +114,10 @@ impl<'a> Planner<'a> {
         let mark = self.group.care.mark(member.instance);
         let can_restart = member.health.is_settled() && self.can_restart(member);
         let weakens_quorum = self.weakens_quorum(member);
-        let has_remedy = can_restart || weakens_quorum || healing.replaces(&self.group.spec.allocation);
+        let has_remedy = can_restart
+            || weakens_quorum
+            || healing.replaces(&self.group.spec.allocation)
+            || self.may_block_its_rollout(member);
         let outlived = self.has_outlived_an_update(member);
         if mark.is_left_alone()
             || !has_remedy

@@ -232,7 +232,8 @@ impl Cluster<'_> {
         api.patch_node(&machine.node, patch).await?;
         // A dead machine never confirms an eviction, and a budget would protect pods that no longer run.
         if !machine.is_stopped && readiness(&node).0 == "True" {
-            evict_all(&api, &machine.node, &self.properties).await?;
+            let evicted = evict_all(&api, &machine.node, &self.properties).await;
+            evicted.map_err(|why| format!("it is {}: {why}", spi::HELD_BY_WORKLOADS))?;
         }
         api.patch_node(&machine.node, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await
     }

@@ -4,10 +4,10 @@ use super::*;
 use crate::cluster::joining::JOIN_TOKEN;
 use crate::cluster::retirement::Retirement;
 use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, Steer};
-use crate::group::observed::Refusals;
+use crate::group::observed::{Backoff, Refusals};
 use crate::group::spec::OnFailure;
 use crate::ids::NodeId;
-use crate::limits::{MANAGERS_REST, UNHEALTHY_FOR};
+use crate::limits::{HEALTH_EVERY, MANAGERS_REST, UNHEALTHY_FOR};
 
 fn managers(version: &str, allocation: Allocation) -> GroupSpec {
     let mut spec = spec(version, allocation);
@@ -247,7 +247,7 @@ fn a_group_that_lacks_a_manager_keeps_a_majority_unless_the_retirement_is_urgent
     assert_eq!(of(&story, false), Retirement { stop_first: true, min_voters: 0 });
     story.apply(Change::SetMemberRole { nodes: vec![manager_on(&story, &b)], role: MemberRole::Removed });
     assert_eq!(of(&story, false), Retirement { stop_first: false, min_voters: 2 });
-    assert_eq!(of(&story, true), Retirement { stop_first: false, min_voters: 0 });
+    assert_eq!(of(&story, true), Retirement { stop_first: true, min_voters: 0 });
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
     let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([unhealthy]);
     story.apply(Change::Report(report));
     story.apply(Change::Member(MemberOrder { group: web(), instance: a.clone(), order: Order::Replace }));
-    story.now = since + UNHEALTHY_FOR * 2;
+    story.now = since + UNHEALTHY_FOR;
     story.look();
     let sample = HealthSample::after(None, Health::Unhealthy, String::new(), story.now);
     story.observed.health.insert(a.clone(), sample);
@@ -287,6 +287,53 @@ fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
         story.observed.conflicts.insert(b.clone(), Refusals { since: first, last });
         let plan = story.plan();
         assert_eq!((plan.retire.contains(&a), plan.urgent.contains(&a)), (true, is_urgent), "{plan:?}");
+    }
+}
+
+#[test]
+fn an_outdated_member_that_blocks_a_rollouts_drain_is_replaced_without_healing() {
+    let (mut story, [a, b, _]) = three_named();
+    let node = manager_on(&story, &b);
+    story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
+    story.state.apply_membership(|it| it != node);
+    let since = story.now;
+    let unhealthy = Fact::Unhealthy { slot: Slot::Logical("a".into()), instance: a.clone(), since };
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([unhealthy]);
+    story.apply(Change::Report(report));
+    let last = since + UNHEALTHY_FOR;
+    story.observed.conflicts.insert(b.clone(), Refusals { since, last });
+    let rollout = |replace| {
+        let mut spec = managers("v2", story.group().spec.allocation.clone());
+        spec.healing.replace = replace;
+        Change::Declare { items: vec![Declaration::of(spec)] }
+    };
+    let pause = Change::Object { key: ObjectKey::group(&web()), verb: Verb::Rollout(Steer::Pause) };
+    for (changes, now, hold, is_replaced) in [
+        (vec![rollout(None)], last, None, true),
+        (vec![rollout(None)], last, Some("a backup has to succeed first"), false),
+        // The drain is no longer attempted.
+        (vec![rollout(None)], last + MANAGERS_REST, None, false),
+        (vec![rollout(None), pause], last, None, false),
+        (vec![rollout(Some(false))], last, None, false),
+        (vec![], last, None, false),
+    ] {
+        let mut story = story.clone();
+        for change in &changes {
+            story.apply(change.clone());
+        }
+        story.observed.hold = hold.map(|why| (story.group().target, why.to_owned()));
+        story.now = now;
+        story.look();
+        let sample = HealthSample::after(None, Health::Unhealthy, String::new(), now);
+        // A member without a manager fails its check too.
+        story.observed.health.insert(b.clone(), sample.clone());
+        story.observed.health.insert(a.clone(), HealthSample { since, ..sample });
+        story.observed.asked_all_since = now;
+        story.now = now + HEALTH_EVERY;
+        let plan = story.plan();
+        let leaves = (plan.retire.contains(&a), plan.urgent.contains(&a));
+        assert_eq!(leaves, (is_replaced, is_replaced), "{changes:?}: {plan:?}");
+        assert!(!plan.patrol.is_empty(), "healing waits for a round of health checks: {plan:?}");
     }
 }
 
@@ -318,6 +365,30 @@ fn a_failed_member_that_waits_for_a_missing_manager_does_not_keep_it_from_being_
         assert!(plan.urgent.is_empty(), "{plan:?}");
     }
     assert_eq!(story.state.voters().count(), 3, "{:?}", story.plan());
+}
+
+#[test]
+fn a_member_that_was_never_ready_makes_way_if_the_flavor_refuses_a_creation_but_not_if_the_provider_does() {
+    let named = |ids: &[&str]| Allocation::LogicalIds(ids.iter().copied().map(LogicalId::from).collect());
+    let mut story = Story::new(managers("v1", named(&["a"]))).settles();
+    story.commit(managers("v1", named(&["a", "b", "c"])));
+    let (empty, since, message) = (Slot::Logical("c".into()), story.now, String::new());
+    let (template, until) = (story.group().target, since + UNHEALTHY_FOR);
+    let backoff = Backoff { since, failures: 1, capacity_refusals: 0, template, until, message };
+    story.observed.backoff.insert(empty.clone(), backoff);
+    for _ in 0..3 {
+        story.step();
+        story.provider.iter_mut().skip(1).for_each(|(.., health)| *health = Health::Unhealthy);
+    }
+    join(&mut story);
+    let b = story.held_by(&Slot::Logical("b".into())).expect("it is held").instance.clone();
+    story.apply(Change::Member(MemberOrder { group: web(), instance: b.clone(), order: Order::Replace }));
+    story.look();
+    for is_by_flavor in [false, true] {
+        story.observed.unprepared.extend(is_by_flavor.then(|| empty.clone()));
+        let plan = story.plan();
+        assert_eq!((plan.retire.contains(&b), plan.urgent.contains(&b)), (true, is_by_flavor), "{plan:?}");
+    }
 }
 
 #[test]
