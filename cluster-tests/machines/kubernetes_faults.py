@@ -18,9 +18,12 @@ from clusters import (
     why,
     workers,
 )
+from kubernetes_api import is_ready
+from kubernetes_trials import BUDGET
 from support import check, repeating, replaced, run, until
 
 ROLE = "node-role.kubernetes.io/control-plane"
+PODS = "/api/v1/namespaces/default/pods"
 WIPE = "mv /var/lib/etcd/member /root && pkill -KILL -x etcd"
 MANIFEST, ASIDE = "/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/etcd.yaml"
 # Without its peers, a learner cannot catch up and be promoted.
@@ -106,6 +109,11 @@ def failed_join(cluster):
     return f"the next machine had joined after {cluster.lose(ADDRESSES[2])}"
 
 
+def voting_managers():
+    """Their machines' addresses."""
+    return [it["address"].rpartition(":")[0] for it in query("node", "ls")["items"] if it["role"] != "Learner"]
+
+
 def failed_growth(cluster):
     """While the control plane grows from one machine, the second gets a voting manager, and its etcd member stays a learner."""
     infrakit("apply", "-", text=replaced(cluster.spec, ", ".join(ADDRESSES), ADDRESSES[0]))
@@ -114,7 +122,10 @@ def failed_growth(cluster):
     address = until("a second machine exists", lambda: min(machines().keys() & ADDRESSES[1:], default=None), interval=0.2)
     until("it is cut off", lambda: on(address, "sh", "-ec", BLOCK_PEERS), interval=0.2)
     until("there is a learner", lambda: any(it.get("isLearner") for it in etcd_members(ADDRESSES[0])))
-    duration = cluster.until_replaced(machines()[address])
+    broken = machines()[address]
+    until("its manager votes", lambda: address in voting_managers())
+    check(machines().get(address) == broken, "the machine was replaced before its manager voted")
+    duration = cluster.until_replaced(broken)
     infrakit("apply", "-", text=cluster.spec)
     return f"that machine was replaced, and the cluster was whole after {duration}"
 
@@ -125,7 +136,7 @@ def two_unhealthy(cluster):
     broken = [it for it in ADDRESSES if it != survivor]
 
     def count_voters():
-        managers.append(sum(it["role"] != "Learner" for it in query("node", "ls")["items"]))
+        managers.append(len(voting_managers()))
         members.append(sum(not it.get("isLearner") for it in etcd_members(survivor)))
 
     with cluster.writer().running() as writer, repeating(count_voters, 1):
@@ -134,6 +145,43 @@ def two_unhealthy(cluster):
         duration = cluster.until_replaced(*(before[it] for it in broken))
     check((min(managers), min(members)) == (2, 2), f"only {min(managers)} managers and {min(members)} etcd members were left")
     return f"both replaced after {duration}, one at a time; {writer}"
+
+
+def blocked_rollout(cluster):
+    """Without `Healing.Replace`, one machine breaks while a rollout drains another. It goes first only if it blocks that drain."""
+    api, before, labels, members = cluster.api, machines(), {"app": "held"}, []
+
+    def gone():
+        return [address for address, _ in before.items() - machines().items()]
+
+    infrakit("apply", "-", text=replaced(cluster.spec, "Replace: true", ""))
+    # A budget holds the first drain.
+    for name in [name for name, node in api.nodes().items() if ROLE in node["metadata"]["labels"]]:
+        pod = {"nodeName": name, "terminationGracePeriodSeconds": 1, "containers": [{"name": "held", "image": "files.test/pause:1"}]}
+        api.call(PODS, {"metadata": {"generateName": "held-", "labels": labels}, "spec": pod})
+    api.call(BUDGET, {"metadata": {"name": "held-budget"}, "spec": {"minAvailable": 3, "selector": {"matchLabels": labels}}})
+    until("the pods are ready", lambda: sum(map(is_ready, api.call(f"{PODS}?labelSelector=app%3Dheld")["items"])) == 3)
+    infrakit("rollout", "restart", cluster.group)
+    until("`why` names the budget", lambda: "held-budget" in why(cluster.group))
+    survivor = leader()
+    (broken,) = set(voting_managers()) - {survivor}
+    on(broken, "systemctl", "stop", "kubelet")
+    # The Node takes 50 s to turn NotReady, and a blocked drain would count after two more minutes.
+    time.sleep(220)
+    check(broken in voting_managers(), "a second manager left although only a budget held the drain")
+    on(broken, "systemctl", "start", "kubelet")
+    on(broken, "mv", MANIFEST, ASIDE)
+    until("doctor reports the etcd member", lambda: "check its etcd" in infrakit("doctor", codes=(0, 1)))
+    api.call(f"{BUDGET}/held-budget", method="DELETE")
+    with repeating(lambda: members.append(sum(not it.get("isLearner") for it in etcd_members(survivor))), 1):
+        first = until("a machine is gone", gone, timeout=600)
+        check(first == [broken], f"{first} went before {broken}")
+        until("a second machine is gone", lambda: len(gone()) > 1, timeout=600)
+    cluster.until_replaced(*(before[it] for it in ADDRESSES))
+    infrakit("rollout", "status", cluster.group, "--wait")
+    infrakit("apply", "-", text=cluster.spec)
+    check(min(members) == 2, f"only {min(members)} etcd members were left")
+    return "the machine stayed while only its kubelet was down, and went first without its etcd; the rollout completed"
 
 
 def quorum(cluster):
