@@ -285,7 +285,6 @@ impl<W: World> Reconciler<W> {
         self.observed.held_off.retain(|_, backoff| now < backoff.until + LAST_PAUSE);
         self.strays.retain(|instance, _| self.observed.held_off.contains_key(instance));
         self.refused.retain(|_, refused| now < refused.last + LAST_PAUSE + LAST_PAUSE);
-        // A series of refusals outlasts the time for which a rollout waits for an unhealthy manager.
         self.observed.conflicts.retain(|instance, _| group.occupied(instance).is_some());
         self.observed.unprepared.retain(|slot| self.observed.backoff.contains_key(slot));
         let State { cluster: Some(cluster), lineages, .. } = &*published.state else { return };

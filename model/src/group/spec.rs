@@ -117,6 +117,11 @@ impl Healing {
         self.max_unhealthy.map_or_else(|| (size / 5).max(ILL_AT_ONCE), |most| most.rounded_down(size).max(1))
     }
 
+    /// How long the machine of a manager gets to recover. After a partition, that can take longer than `UnhealthyFor`.
+    pub fn managers_recovery_timeout(&self) -> Millis {
+        self.patience().max(crate::limits::MANAGERS_REST)
+    }
+
     /// `MaxUnhealthy: 100%` turns the breaker off.
     pub fn has_breaker(&self) -> bool {
         self.max_unhealthy != Some(Amount::Percent(100))

@@ -263,8 +263,8 @@ impl<W: World> Reconciler<W> {
                 if !notes.is_held_by_workloads.load(Ordering::Relaxed)
                     || is_left_out(Protection::WorkloadsAreNoDeadlock)
                 {
-                    let since = earlier.map_or(now, |it| it.since);
-                    self.observed.conflicts.insert(instance.clone(), Refusals { since, last: now });
+                    let refusals = Refusals::and_one(earlier, now, &group.spec.healing);
+                    self.observed.conflicts.insert(instance.clone(), refusals);
                 }
             }
         }

@@ -1,6 +1,8 @@
 //! What failed, and when it is tried again.
 
+use crate::group::spec::Healing;
 use crate::ids::Revision;
+use crate::limits::MANAGERS_REST;
 use crate::time::Timestamp;
 
 /// A slot, or an instance, that failed, and when it is tried again.
@@ -23,6 +25,15 @@ pub struct Backoff {
 pub struct Refusals {
     pub since: Timestamp,
     pub last: Timestamp,
+}
+
+impl Refusals {
+    /// The series after another refusal of a drain. It continues across a rollout's wait for an unhealthy manager, but not across a
+    /// longer pause.
+    pub fn and_one(earlier: Option<Self>, now: Timestamp, healing: &Healing) -> Self {
+        let max_gap = healing.managers_recovery_timeout() + MANAGERS_REST;
+        Self { since: earlier.filter(|it| now < it.last + max_gap).map_or(now, |it| it.since), last: now }
+    }
 }
 
 /// An attempt whose outcome is not known.

@@ -7,7 +7,6 @@ use crate::group::rollout::Phase;
 use crate::ids::InstanceRef;
 use crate::limits::MANAGERS_REST;
 use crate::state::{Member, Verdict};
-use crate::time::Millis;
 
 impl Planner<'_> {
     /// Whether the group creates managers, and the member has none that is meant to vote. Such a member goes before the others. A new
@@ -17,11 +16,6 @@ impl Planner<'_> {
         (!bounds.hosts.has(instance) || bounds.nonvoting_hosts.has(instance))
             && self.retires_managers()
             && !is_left_out(Protection::VoterlessFirst)
-    }
-
-    /// How long the machine of a manager gets to recover. After a partition, that can take longer than `UnhealthyFor`.
-    pub(super) fn managers_recovery_timeout(&self) -> Millis {
-        self.group.spec.healing.patience().max(MANAGERS_REST)
     }
 
     /// Whether the member's manager has to leave even while another manager is missing.
@@ -68,7 +62,8 @@ impl Planner<'_> {
             Verdict::Unhealthy { since } => since,
         };
         self.observed.conflicts.iter().any(|(other, refused)| {
-            refused.since.max(unready_since) + self.managers_recovery_timeout() <= refused.last
+            refused.since.max(unready_since) + self.group.spec.healing.managers_recovery_timeout()
+                <= refused.last
                 && self.now < refused.last + MANAGERS_REST
                 && other != instance
                 && self.lacks_a_voter(other)

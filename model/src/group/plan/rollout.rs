@@ -144,7 +144,7 @@ impl<'a> Planner<'a> {
         if !self.retires_managers() {
             return false;
         }
-        let timeout = self.managers_recovery_timeout();
+        let timeout = self.group.spec.healing.managers_recovery_timeout();
         // A member whose drain was interrupted is unhealthy because of this rollout. The cluster lacks a voter until it continues.
         let has_left = |it: &RunningMember<'_>| {
             it.template != self.group.target && !self.observed.bounds.hosts.has(it.instance)

@@ -46,6 +46,11 @@ const MAX_CONCURRENT_EVICTIONS: usize = 16;
 /// A pod that still exists this long after its grace period is held by a finalizer, and no longer runs.
 const STUCK_AFTER: SignedDuration = SignedDuration::from_mins(5);
 
+/// The message of a drain that waits for the Node's own pods or volumes. Replacing another machine would not end that wait.
+fn held(why: &str) -> String {
+    format!("it is {}: {why}", spi::HELD_BY_WORKLOADS)
+}
+
 fn has_ended(pod: &Pod) -> bool {
     matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
@@ -110,7 +115,7 @@ pub(crate) fn detaching_volume<'a>(
 async fn check_detached(api: &ApiServer, node: &Node, remaining: &[Pod]) -> Result<(), String> {
     let volumes = if claims_of(remaining).is_empty() { Vec::new() } else { api.volumes().await? };
     detaching_volume(node, remaining, &volumes)
-        .map_or(Ok(()), |it| Err(format!("waiting for the volume {it} to detach")))
+        .map_or(Ok(()), |it| Err(held(&format!("waiting for the volume {it} to detach"))))
 }
 
 /// A PersistentVolume that is attached to the Node, and that none of the remaining pods uses.
@@ -141,7 +146,7 @@ async fn check_attachments_gone(api: &ApiServer, node: &Node, remaining: &[Pod])
         return Ok(());
     }
     api.patch_node(&name, json!({"metadata": {"annotations": {DETACHING_SINCE: since.to_string()}}})).await?;
-    Err(format!("waiting for the volume {volume} to detach"))
+    Err(held(&format!("waiting for the volume {volume} to detach")))
 }
 
 /// The patch that undoes the drain of a Node that stays after all.
@@ -187,9 +192,9 @@ async fn evict_all(api: &ApiServer, name: &str, properties: &Properties) -> Resu
         let results: Vec<_> =
             stream::iter(pods).map(evict).buffered(MAX_CONCURRENT_EVICTIONS).collect().await;
         // A refusal is returned immediately, so that `infrakit why` shows it.
-        results.into_iter().collect::<Result<(), _>>()?;
+        results.into_iter().collect::<Result<(), String>>().map_err(|why| held(&why))?;
         if Instant::now() >= deadline {
-            return Err(waiting);
+            return Err(held(&waiting));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -232,8 +237,7 @@ impl Cluster<'_> {
         api.patch_node(&machine.node, patch).await?;
         // A dead machine never confirms an eviction, and a budget would protect pods that no longer run.
         if !machine.is_stopped && readiness(&node).0 == "True" {
-            let evicted = evict_all(&api, &machine.node, &self.properties).await;
-            evicted.map_err(|why| format!("it is {}: {why}", spi::HELD_BY_WORKLOADS))?;
+            evict_all(&api, &machine.node, &self.properties).await?;
         }
         api.patch_node(&machine.node, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await
     }

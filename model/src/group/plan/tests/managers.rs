@@ -338,6 +338,15 @@ fn an_outdated_member_that_blocks_a_rollouts_drain_is_replaced_without_healing()
 }
 
 #[test]
+fn a_series_of_refused_drains_outlasts_the_wait_for_an_unhealthy_manager_but_no_long_pause() {
+    let (first, healing) = (Timestamp(1000), Default::default());
+    let earlier = Some(Refusals::and_one(None, first, &healing));
+    let since = |gap| Refusals::and_one(earlier, first + gap, &healing).since;
+    assert_eq!(since(UNHEALTHY_FOR), first);
+    assert_eq!(since(UNHEALTHY_FOR * 2), first + UNHEALTHY_FOR * 2);
+}
+
+#[test]
 fn a_rollout_begins_with_a_demoted_manager() {
     let (mut story, [_, b, _]) = three_named();
     story.apply(Change::SetMemberRole { nodes: vec![manager_on(&story, &b)], role: MemberRole::Learner });
