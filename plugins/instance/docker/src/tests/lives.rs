@@ -204,10 +204,11 @@ async fn stop_keeps_the_files_and_is_listed_as_stopped_but_a_later_crash_is_not(
     assert_eq!(bench.containers.stop(&id).await.expect_err("it is gone").class, Class::NotFound);
 }
 
-/// A container that writes to a volume when it is asked to stop, and needs a while.
+/// A container that takes `needs` seconds after `signal` to write to a volume and exit. `time` is its stop timeout.
 fn careful(volume: &str, signal: &str, needs: u32, time: u32) -> InstanceSpec {
     let trap = format!(
-        "trap 'sleep {needs}; echo flushed > /data/flushed; exit 0' {signal}; while :; do sleep 0.1; done"
+        "trap 'sleep {needs}; echo flushed > /data/flushed; exit 0' {signal}; touch /trapped; \
+         while :; do sleep 0.1; done"
     );
     let trap = serde_json::to_string(&trap).expect("JSON");
     InstanceSpec {
@@ -219,27 +220,32 @@ fn careful(volume: &str, signal: &str, needs: u32, time: u32) -> InstanceSpec {
     }
 }
 
+/// Creates a [`careful`] container, and waits until its shell handles the signal.
+async fn trapped(bench: &Bench, spec: &InstanceSpec) -> InstanceId {
+    let id = bench.provision(spec).await.expect("a container");
+    let wait = "for _ in $(seq 600); do [ -e /trapped ] && break; sleep 0.1; done; ls /trapped";
+    assert_eq!(bench.output(&id, &["sh", "-c", wait]).await, "/trapped\n");
+    id
+}
+
 #[tokio::test]
 #[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_container_is_asked_to_stop_before_it_is_removed() {
     let bench = containers("stop").await;
     let volume = |name: &str| format!("infrakit-test-stop-{name}-{}", std::process::id());
-    // Its own signal is heard; what needs longer than it may is killed; what is paused is not woken up.
+    // A container gets its own signal, and is killed after its stop timeout. A paused container is not resumed.
+    // 600 s is longer than the call's deadline, so `destroy` fails if it waits for that timeout.
     for (name, signal, needs, time, is_paused, is_flushed) in [
-        ("hears", "USR1", 1, 10, false, true),
-        ("term", "TERM", 0, 10, false, true),
-        ("late", "TERM", 20, 1, false, false),
-        ("paused", "TERM", 0, 10, true, false),
+        ("hears", "USR1", 1, 600, false, true),
+        ("term", "TERM", 0, 600, false, true),
+        ("late", "TERM", 600, 1, false, false),
+        ("paused", "TERM", 0, 600, true, false),
     ] {
-        let id = bench.provision(&careful(&volume(name), signal, needs, time)).await.expect("a container");
-        // The shell sets its trap.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        let id = trapped(&bench, &careful(&volume(name), signal, needs, time)).await;
         if is_paused {
             bench.docker.pause_container(id.as_str()).await.expect("it pauses");
         }
-        let began = Instant::now();
         bench.destroy(&id).await;
-        assert!(began.elapsed() < Duration::from_secs(6), "{name} took {:?}", began.elapsed());
         let check =
             InstanceSpec { attachments: careful(&volume(name), signal, 0, 1).attachments, ..spec("") };
         let look = bench.provision(&check).await.expect("a container");
@@ -256,8 +262,7 @@ async fn a_container_is_asked_to_stop_before_it_is_removed() {
 async fn a_stop_that_outlives_the_call_goes_on_and_is_found() {
     let bench = containers("longstop").await;
     let volume = format!("infrakit-test-longstop-{}", std::process::id());
-    let id = bench.provision(&careful(&volume, "TERM", 4, 20)).await.expect("a container");
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let id = trapped(&bench, &careful(&volume, "TERM", 4, 600)).await;
     let soon = within(REPLY + Duration::from_secs(1));
     let error = bench.containers.destroy(&id, "terminate", &soon).await.expect_err("it is not gone");
     assert!(error.message.contains("is still stopping") && error.class == Class::Unsure, "{error}");
