@@ -261,9 +261,8 @@ fn only_an_interruption_makes_an_order_urgent() {
     }
 }
 
-/// Kubernetes removes no healthy etcd member while another is unhealthy.
-#[test]
-fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
+/// Returns a member of three that has just become unhealthy, and another whose manager has left.
+fn unhealthy_and_without_manager() -> (Story, [InstanceRef; 2]) {
     let (mut story, [a, b, _]) = three_named();
     let node = manager_on(&story, &b);
     story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
@@ -272,6 +271,14 @@ fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
     let unhealthy = Fact::Unhealthy { slot: Slot::Logical("a".into()), instance: a.clone(), since };
     let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([unhealthy]);
     story.apply(Change::Report(report));
+    (story, [a, b])
+}
+
+/// Kubernetes removes no healthy etcd member while another is unhealthy.
+#[test]
+fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
+    let (mut story, [a, b]) = unhealthy_and_without_manager();
+    let since = story.now;
     story.apply(Change::Member(MemberOrder { group: web(), instance: a.clone(), order: Order::Replace }));
     story.now = since + UNHEALTHY_FOR;
     story.look();
@@ -292,14 +299,8 @@ fn an_unhealthy_member_stops_waiting_for_one_whose_drain_keeps_failing() {
 
 #[test]
 fn an_outdated_member_that_blocks_a_rollouts_drain_is_replaced_without_healing() {
-    let (mut story, [a, b, _]) = three_named();
-    let node = manager_on(&story, &b);
-    story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
-    story.state.apply_membership(|it| it != node);
+    let (mut story, [a, b]) = unhealthy_and_without_manager();
     let since = story.now;
-    let unhealthy = Fact::Unhealthy { slot: Slot::Logical("a".into()), instance: a.clone(), since };
-    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([unhealthy]);
-    story.apply(Change::Report(report));
     let last = since + UNHEALTHY_FOR;
     story.observed.conflicts.insert(b.clone(), Refusals { since, last });
     let rollout = |replace| {
