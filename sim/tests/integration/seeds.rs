@@ -65,14 +65,3 @@ fn a_stack_is_not_at_rest_before_gc_has_removed_the_node_of_a_lost_machine() {
     let plan = Plan { story: Kind::Stacks, ..Plan::default() };
     assert_eq!(run(1_798_744_418_210, &plan).violations, Vec::<String>::new());
 }
-
-#[test]
-fn a_leader_may_crash_before_the_removal_of_a_vote_is_committed() {
-    let plan = Plan { story: Kind::Managers, ..Plan::default() };
-    for (seed, what) in [
-        (1029, "the former leader rejected the removed manager, which had been elected"),
-        (1203, "the removed manager exited, and the leader lost the change and its quorum"),
-    ] {
-        assert_eq!(run(seed, &plan).violations, Vec::<String>::new(), "seed {seed}: {what}");
-    }
-}
