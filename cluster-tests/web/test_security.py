@@ -170,6 +170,17 @@ def test_a_large_body_is_refused_before_it_is_sent(shared):
         connection.close()
 
 
+def test_a_response_that_precedes_the_body_announces_the_end_of_the_connection(shared):
+    for method, path, status in [("POST", "/v1/groups/web/scale", 401), ("POST", "/v1/nothing", 404), ("GET", "/v1/openapi.json", 200)]:
+        connection = http.client.HTTPSConnection(shared.addresses["m1"], context=ssl.create_default_context(cafile=shared.authority), timeout=TIMEOUT)
+        connection.request(method, path, headers={"Content-Length": "2"})
+        response = connection.getresponse()
+        assert (response.status, response.getheader("Connection")) == (status, "close")
+        connection.close()
+    assert "Connection" not in shared.client().get("/v1/groups").headers
+    assert "Connection" not in shared.client().post("/v1/session", json={"secret": shared.token("viewer")["token"]}).headers
+
+
 def test_failed_logins_are_limited():
     with Cluster(1) as cluster:
         client = cluster.client()

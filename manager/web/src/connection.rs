@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
-use http::{Request, header};
+use http::{HeaderValue, Request, Version, header};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -85,7 +85,13 @@ impl Web {
             }
             return Ok(response);
         }
-        let response = self.answer(request).await;
+        let has_http1_body = request.version() < Version::HTTP_2 && !request.body().is_end_stream();
+        let may_ignore_body = request.method().is_safe();
+        let mut response = self.answer(request).await;
+        // A refusal can precede the body, and hyper then closes the connection. Without this header, the client would reuse it.
+        if has_http1_body && (may_ignore_body || !response.status().is_success()) {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         if response
             .headers()
             .get(header::CONTENT_TYPE)
