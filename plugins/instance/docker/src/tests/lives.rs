@@ -238,7 +238,7 @@ async fn a_container_is_asked_to_stop_before_it_is_removed() {
     for (name, signal, needs, time, is_paused, is_flushed) in [
         ("hears", "USR1", 1, 600, false, true),
         ("term", "TERM", 0, 600, false, true),
-        ("late", "TERM", 600, 1, false, false),
+        ("late", "TERM", 8, 1, false, false),
         ("paused", "TERM", 0, 600, true, false),
     ] {
         let id = trapped(&bench, &careful(&volume(name), signal, needs, time)).await;
