@@ -2,6 +2,7 @@
 
 import http.client
 import re
+import socket
 import ssl
 import subprocess
 import time
@@ -179,6 +180,16 @@ def test_a_response_that_precedes_the_body_announces_the_end_of_the_connection(s
         connection.close()
     assert "Connection" not in shared.client().get("/v1/groups").headers
     assert "Connection" not in shared.client().post("/v1/session", json={"secret": shared.token("viewer")["token"]}).headers
+
+
+def test_an_http_1_0_client_is_not_told_to_keep_a_connection_that_ends(shared):
+    host, port = shared.addresses["m1"].rsplit(":", 1)
+    context = ssl.create_default_context(cafile=shared.authority)
+    with context.wrap_socket(socket.create_connection((host, int(port)), TIMEOUT), server_hostname=host) as connection:
+        connection.sendall(b"POST /v1/groups/web/scale HTTP/1.0\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\n")
+        response = http.client.HTTPResponse(connection)
+        response.begin()
+        assert (response.status, response.getheader("Connection")) == (401, "close")
 
 
 def test_failed_logins_are_limited():

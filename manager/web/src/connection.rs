@@ -85,12 +85,15 @@ impl Web {
             }
             return Ok(response);
         }
-        let has_http1_body = request.version() < Version::HTTP_2 && !request.body().is_end_stream();
+        let version = request.version();
+        let has_http1_body = version < Version::HTTP_2 && !request.body().is_end_stream();
         let may_ignore_body = request.method().is_safe();
         let mut response = self.answer(request).await;
         // A refusal can precede the body, and hyper then closes the connection. Without this header, the client would reuse it.
         if has_http1_body && (may_ignore_body || !response.status().is_success()) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            // Otherwise hyper adds `keep-alive` to the header for an HTTP/1.0 client that asked for it.
+            *response.version_mut() = version;
         }
         if response
             .headers()
