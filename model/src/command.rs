@@ -294,7 +294,7 @@ impl Verb {
 }
 
 /// The newest feature level that this program knows.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
 
 impl Change {
     /// The lowest feature level that supports this change. A manager with a lower one would stop at such a log

@@ -36,7 +36,7 @@ pub(crate) use state::{
 };
 
 /// The newest serialization format that this program reads.
-pub(crate) const FORMAT: u32 = 4;
+pub(crate) const FORMAT: u32 = 5;
 
 /// The version that is written at a feature level: programs that do not know it refuse it by its number.
 pub(crate) fn format_at(level: u32) -> u32 {
