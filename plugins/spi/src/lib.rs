@@ -123,6 +123,7 @@ mod shortage;
 mod socket;
 mod transport;
 mod turns;
+pub mod volumes;
 mod wire;
 pub mod workloads;
 

@@ -58,6 +58,9 @@ pub const SCOPES: &str = "Scopes/0.1.0";
 /// An extension of flavor plugins: they describe the nodes and workloads of their orchestrator (`Flavor.Workloads`).
 pub const WORKLOADS: &str = "Workloads/0.1.0";
 
+/// An extension of flavor plugins: they report the data on their members' own disks (`Flavor.Volumes`).
+pub const VOLUMES: &str = "Volumes/0.1.0";
+
 /// An extension of instance plugins: its objects are the types whose instances hold data.
 pub const DATA: &str = "Data/0.1.0";
 

@@ -10,6 +10,7 @@ use model::{Allocation, Description, Health, Opaque, PluginName};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{
     Class, Client, Context, CredentialsRequest, Directory, Error, Flavors, Index, InstanceSpec, Kind, Plugin,
@@ -286,6 +287,21 @@ impl Flavors for Combo {
             }
         }
         Err(Error::invalid("combo: none of the flavors reports workloads"))
+    }
+
+    /// Of the first child that reports volumes: a machine is a node of one orchestrator.
+    async fn volumes(
+        &self,
+        properties: &Opaque,
+        members: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        for child in self.children(properties)? {
+            let reports = child.flavor.volumes(&child.properties, members).await;
+            if let Some(reports) = reports.map_err(of_child(&child.name))? {
+                return Ok(Some(reports));
+            }
+        }
+        Ok(None)
     }
 
     async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {

@@ -14,7 +14,8 @@ use super::instance::InstanceSpec;
 use crate::context::{Context, CredentialsRequest, Review, Scope};
 use crate::error::{Class, Error};
 use crate::object::{Interface, Method};
-use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE, WORKLOADS};
+use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE, VOLUMES, WORKLOADS};
+use crate::volumes::{VolumeQuery, VolumeReport};
 use crate::workloads::Snapshot;
 
 /// Its name and version.
@@ -38,6 +39,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Review", SCOPES),
         Method::extension("Credentials", SCOPES),
         Method::extension("Workloads", WORKLOADS),
+        Method::extension("Volumes", VOLUMES),
     ],
 };
 
@@ -169,6 +171,20 @@ pub trait Flavors: Send + Sync + 'static {
     async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
         let _ = (properties, members);
         Err(Error::new(Class::InvalidSpec, "this flavor does not report workloads"))
+    }
+
+    /// Reports what these members hold on their own disks. Changes nothing. `None` if the flavor reports no volumes, as with every
+    /// plugin that does not list `Volumes/0.1.0`.
+    ///
+    /// A report without volumes allows the managers to destroy its member, so it must come from a complete and current read. Leave
+    /// out a member that has no node, and fail if the orchestrator does not answer. Without members, do not contact the orchestrator.
+    async fn volumes(
+        &self,
+        properties: &Opaque,
+        members: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        let _ = (properties, members);
+        Ok(None)
     }
 
     /// The scopes of these properties. The result must depend on nothing else. This method and the following ones are only for

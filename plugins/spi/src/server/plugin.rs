@@ -206,6 +206,12 @@ impl Plugin {
         self.enable(powers::WORKLOADS)
     }
 
+    /// The flavor reports the data on its members' own disks (`Volumes/0.1.0`).
+    #[must_use]
+    pub fn with_volumes(self) -> Self {
+        self.enable(powers::VOLUMES)
+    }
+
     /// The plugin can tell what changed since an earlier listing (`Changes/0.1.0`).
     #[must_use]
     pub fn telling_changes(self) -> Self {

@@ -7,8 +7,8 @@ use model::{Allocation, Description, Opaque};
 use serde_json::value::to_raw_value;
 
 use super::messages::{
-    AboutInstance, AboutMembers, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials, Prepare,
-    Prepared, Reviewed, Scopes, Sources, ValidateFlavor, health_of,
+    AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials,
+    Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, ValidateFlavor, Volumes, health_of,
 };
 use super::{Flavors, Index, Source, Verdict, no_maintenance};
 use crate::bounds;
@@ -19,8 +19,9 @@ use crate::error::{Class, Error};
 use crate::finding::Finding;
 use crate::interface::instance::{InstanceSpec, Spec};
 use crate::json::{Any, any};
-use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE};
+use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE, VOLUMES};
 use crate::rpc::Typed;
+use crate::volumes::{VolumeQuery, VolumeReport};
 use crate::workloads::Snapshot;
 
 /// Further sources of one plugin are dropped.
@@ -153,6 +154,25 @@ impl Flavors for Remote {
             context: self.context().await?,
         };
         self.ask("Flavor.Workloads", &params).await
+    }
+
+    async fn volumes(
+        &self,
+        properties: &Opaque,
+        members: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        if !self.serves(VOLUMES).await? {
+            return Ok(None);
+        }
+        let member =
+            |it: &VolumeQuery| QueriedMember { instance: (&it.instance).into(), known: it.known.clone() };
+        let params = AboutVolumes {
+            r#type: self.subtype.clone(),
+            properties: any(properties),
+            members: members.iter().map(member).collect(),
+            context: self.context().await?,
+        };
+        Ok(self.ask::<_, Volumes>("Flavor.Volumes", &params).await?.reports)
     }
 
     async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {

@@ -8,6 +8,7 @@ use crate::allocation::AllocationMethod;
 use crate::context::{CredentialsRequest, Review, Scope, SecretValues};
 use crate::interface::instance::{Described, Spec};
 use crate::json::Any;
+use crate::volumes::VolumeReport;
 
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
@@ -81,6 +82,30 @@ pub(super) struct AboutMembers {
     pub(super) instances: Vec<Described>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) context: Any,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct AboutVolumes {
+    pub(super) r#type: String,
+    pub(super) properties: Any,
+    pub(super) members: Vec<QueriedMember>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) context: Any,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct QueriedMember {
+    pub(super) instance: Described,
+    pub(super) known: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Volumes {
+    pub(super) r#type: String,
+    pub(super) reports: Option<Vec<VolumeReport>>,
 }
 
 #[derive(Serialize, Deserialize, Default)]

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use serde::Deserialize;
 
 use super::messages::{
-    AboutInstance, AboutMembers, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare, Prepared,
-    Reviewed, Scopes, Sources, ValidateFlavor, number_of,
+    AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare,
+    Prepared, Reviewed, Scopes, Sources, ValidateFlavor, Volumes, number_of,
 };
 use super::{Flavors, Index};
 use crate::call::Call;
@@ -16,6 +16,7 @@ use crate::interface::instance::Spec;
 use crate::json::opaque;
 use crate::object::Object;
 use crate::rpc::{self, Request, Typed};
+use crate::volumes::VolumeQuery;
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
@@ -98,6 +99,13 @@ impl Object for Served {
                 let it: AboutMembers = request.params()?;
                 let members: Vec<_> = it.instances.into_iter().map(Into::into).collect();
                 rpc::done(&flavor.workloads(&opaque(it.properties), &members).await?)
+            }
+            "Volumes" => {
+                let it: AboutVolumes = request.params()?;
+                let members = it.members.into_iter();
+                let members = members.map(|it| VolumeQuery { instance: it.instance.into(), known: it.known });
+                let reports = flavor.volumes(&opaque(it.properties), &Vec::from_iter(members)).await?;
+                rpc::done(&Volumes { r#type: it.r#type, reports })
             }
             "Scopes" => {
                 let it: ValidateFlavor = request.params()?;
