@@ -37,6 +37,9 @@ pub const SCARCE: &str = "infrakit.scarce";
 /// stable template, unless `Healing.Replace` is false.
 pub const QUORUM: &str = "infrakit.quorum";
 
+/// `true` on an instance whose volumes stay on the machine when the instance is destroyed, such as a host that `ssh` resets.
+pub const KEEPS_VOLUMES: &str = "infrakit.keeps-volumes";
+
 /// Set by a plugin on an instance that its provider is about to take away. The managers drain and replace the instance.
 pub const INTERRUPTED: &str = "infrakit.interrupted";
 
