@@ -26,6 +26,14 @@ suite_upgrade() {
     run_ignored_tests upgrade
 }
 
+# The fixtures name addresses that may exist in this host's network.
+suite_released() {
+    local isolated=(unshare --map-root-user --net)
+    "${isolated[@]}" true || cannot_run "needs root, or unprivileged user namespaces"
+    export -f run_pytest
+    "${isolated[@]}" bash -ec 'ip link set lo up; run_pytest "$@"' bash "${cache:?}/vendor-sdks" --numprocesses 4 cluster-tests/released
+}
+
 # Compares the public crates with the latest release. Their manifests list the changes that are allowed.
 suite_public_api() {
     local version commit

@@ -17,6 +17,7 @@ suite doctests          cargo
 suite simulation        sim
 suite tests             rust    'faketime bsdutils openssh-client'
 suite cloud-plugins     scripts 'python3-venv openssl openssh-client' vendor-sdks
+suite released          scripts 'python3-venv openssh-client faketime iproute2' vendor-sdks
 suite docs              scripts python3-venv vendor-sdks
 suite installer         scripts 'python3-venv openssl xz-utils' vendor-sdks
 suite smoke             scripts "haproxy $BROWSER_PACKAGES" 'moto browser'
