@@ -39,6 +39,9 @@ suite_machines_upgrade() {
     FIRST_PROGRAM=$(deploy/build-old-release 0.4.0)
     machine_trials swarm upgrade-by-rollout upgraded-managers lose-leader
     machine_trials kubernetes upgraded-managers wiped-old-founder
+    FIRST_PROGRAM=$(deploy/build-old-release 0.5.0)
+    machine_trials swarm upgrade-by-rollout upgraded-managers lose-leader
+    machine_trials kubernetes upgraded-managers
 }
 
 # Tries `infrakit cluster` in an empty account. With INFRAKIT_BENCH_KEEP, the account stays, and the next such run continues in it.

@@ -187,3 +187,9 @@ async fn three_managers_upgrade_from_0_3_0_under_writes() {
 async fn three_managers_upgrade_from_0_4_0_under_writes() {
     upgrade_from("0.4.0", 3).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds the release from git: ./deploy/test upgrade"]
+async fn three_managers_upgrade_from_0_5_0_under_writes() {
+    upgrade_from("0.5.0", 4).await;
+}
