@@ -36,5 +36,8 @@ class FrontAccount:
     def lose(self, server):
         del self.cloud.machines[int(server.removeprefix("i-"))]
 
+    def reboot(self, server):
+        self.cloud.machines[int(server.removeprefix("i-"))].restarts += 1
+
     def delay_changes(self, seconds):
         self.cloud.faults.delay = seconds

@@ -131,8 +131,10 @@ def upgrade(cluster):
     cluster.write(new | {"Kubernetes": kubernetes("1.33.4")})
     cluster.create()
     cluster.client("create", "configmap", "kept")
+    cluster.ensure_database()
+    cluster.databases.give_up()
     before, began = cluster.identities(), time.monotonic()
-    cluster.apply(new)
+    cluster.apply(new, "--allow-data-loss")
     # The first calls must succeed, and `apply` has not used the default context.
     LAPTOP.show("infrakit", "status")
     cluster.client("version")
@@ -173,6 +175,7 @@ def lose_everything(cluster):
 
 def delete(cluster):
     cluster.ensure()
+    cluster.databases.give_up()
     began = time.monotonic()
     LAPTOP.show(*cluster.deletion)
     seconds = time.monotonic() - began
@@ -202,7 +205,7 @@ def full_disk(cluster):
     check(cluster.is_kubernetes and cluster.workers == 1, "the trial needs Kubernetes and one worker")
     cluster.ensure()
     (worker,) = cluster.servers(POOL)
-    on(worker, "echo 'evictionHard: {nodefs.available: 99.9%}' >>/var/lib/kubelet/config.yaml && systemctl restart kubelet")
+    on(worker, "sed -i 's/nodefs.available: 1Gi/nodefs.available: 99.9%/' /var/lib/kubelet/config.yaml && systemctl restart kubelet")
     pressure = 'jsonpath={.items[*].status.conditions[?(@.type=="DiskPressure")].status}'
     until("the kubelet reports a full disk", lambda: "True" in cluster.client("get", "nodes", "-o", pressure))
     error = LAPTOP.show(*cluster.creation, succeeds=False).partition("\nerror")[2]

@@ -1,7 +1,8 @@
 """Serves one provider's API, and makes the lab's machines and packet filters follow its state. `lab account` starts this.
 
 The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `servers`, `listeners`, `inventory`, `lose` and
-`delay_changes`. The trials call its methods by XML-RPC.
+`delay_changes`; those of `hetzner`, `digitalocean` and `ssh` also have `reboot`.
+The trials call its methods by XML-RPC.
 """
 
 import importlib
@@ -11,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from xmlrpc.server import SimpleXMLRPCServer
 
+from acknowledgements import start_recorder
 from controllers import start_controllers
 from mirror import start_mirror
 from router import Router
@@ -18,13 +20,21 @@ from support import run
 from topology import CONTROL, INTERNET, MACHINE, STATE
 
 RESOLVER = {"etc/systemd/resolved.conf.d/routed.conf": f"[Resolve]\nDNS=\nDNS={INTERNET}\n"}
+# The machines share the host's file system, whose free percentage says nothing about the room that they need.
+KUBELET_THRESHOLDS = {
+    "usr/local/lib/systemd/system/kubelet.service.d/lab.conf": "[Service]\nExecStartPre=sh /usr/local/lib/lab-thresholds\n",
+    "usr/local/lib/lab-thresholds": """config=/var/lib/kubelet/config.yaml
+[ -s $config ] && ! grep -q ^evictionHard $config || exit 0
+printf '%s\\n' 'evictionHard: {nodefs.available: 1Gi}' 'imageGCHighThresholdPercent: 100' >>$config
+""",
+}
 
 
 def act(verb, server):
     sys.stdout.write(f"{time.strftime('%T')} {verb} {server.id} {server.private} {server.public}\n")
     sys.stdout.flush()
     if verb == "start" and not (STATE / server.id).exists():
-        for path, text in (RESOLVER | server.files).items():
+        for path, text in (RESOLVER | KUBELET_THRESHOLDS | server.files).items():
             file = STATE / server.id / "upper" / path
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text)
@@ -37,8 +47,14 @@ class Control(SimpleXMLRPCServer):
     def __init__(self, account):
         super().__init__(CONTROL, logRequests=False, allow_none=True)
         self.account = account
+        self.lost = []
 
     def _dispatch(self, method, params):
+        """The method `lost` lists the machines that `lose` has taken."""
+        if method == "lost":
+            return self.lost
+        if method == "lose":
+            self.lost += params
         with self.account.lock:
             return getattr(self.account, method)(*params)
 
@@ -46,6 +62,7 @@ class Control(SimpleXMLRPCServer):
 def main(provider):
     account, router, known = importlib.import_module(f"{provider}_account").Account(), Router(), {}
     start_mirror(INTERNET)
+    start_recorder()
     start_controllers(account)
     threading.Thread(target=Control(account).serve_forever, daemon=True).start()
     (STATE / "environment").write_text("".join(f"{name}={value}\n" for name, value in account.environment().items()))

@@ -82,5 +82,8 @@ class Account:
         """The host is installed again, with its addresses and its host key."""
         next(it for it in self.hosts.values() if it["id"] == server)["id"] = next(self.ids)
 
+    def reboot(self, server):
+        self.boots[server].add(object())
+
     def delay_changes(self, _):
         """A claim and a reset are slow already."""

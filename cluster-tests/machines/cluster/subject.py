@@ -3,20 +3,18 @@
 import json
 import time
 from dataclasses import dataclass
-from xmlrpc.client import ServerProxy
 
 import yaml
+from account import ACCOUNT, on
+from databases import Databases
 from laptops import KEY, LAPTOP, OTHER_LAPTOP
-from support import check, run, until
-from topology import CLUSTER_TAG, CONTROL, GROUP_TAG, MACHINE, STATE
+from support import check, until
+from topology import CLUSTER_TAG, GROUP_TAG, STATE
 
-ACCOUNT = ServerProxy(f"http://{CONTROL[0]}:{CONTROL[1]}", allow_none=True)
 CONTROL_PLANE, POOL = "control-plane", "general"
 KUBERNETES_VERSION = "1.34.3"
-
-
-def on(server, script, **options):
-    return run(MACHINE, "exec", server["id"], "sh", "-c", script, **options)
+# The role of the database on a worker.
+ORDERS = "orders"
 
 
 def kubernetes(version):
@@ -57,6 +55,7 @@ class Cluster:
         self.creation = ("infrakit", "cluster", "create", self.file, "--yes")
         self.deletion = ("infrakit", "cluster", "delete", self.file, "--yes")
         self.account_before = STATE / f"account-before-{self.name}.json"
+        self.databases = Databases(self)
 
     def read(self):
         return yaml.safe_load((LAPTOP.home / self.file).read_text())["properties"]
@@ -110,9 +109,16 @@ class Cluster:
         if not self.exists():
             self.init()
             self.create()
+        self.ensure_database()
+
+    def ensure_database(self):
+        """It runs in the highest slot, which scale-in would otherwise remove first."""
+        if workers := self.servers(POOL):
+            self.databases.ensure(ORDERS, max(workers, key=self.member))
 
     def delete(self):
         if self.exists():
+            self.databases.give_up()
             LAPTOP.show(*self.deletion)
             self.check_gone()
 
@@ -123,6 +129,7 @@ class Cluster:
             time.sleep(pause)
             check((now := ACCOUNT.inventory()) == before, f"the account had {before}, and now has {now}")
         self.account_before.unlink()
+        self.databases.forget()
 
     def servers(self, pool=None):
         own = [it for it in ACCOUNT.servers() if it["tags"].get(CLUSTER_TAG) == self.name]
@@ -138,6 +145,22 @@ class Cluster:
     def infrakit(self, *arguments, laptop=LAPTOP, **options):
         return laptop.run("infrakit", "--host", self.name, *arguments, **options)
 
+    def member(self, server):
+        """The name of the machine's member, such as prod-general/0."""
+        group = server["tags"][GROUP_TAG]
+        members = json.loads(self.infrakit("group", "describe", group, "-o", "json"))["slots"]
+        slots = [it["slot"] for it in members if {server["private"], server["public"]} & set(it["addresses"])]
+        check(slots, f"{server['private']} is not among {members}")
+        return f"{group}/{slots[0]}"
+
+    def node(self, server):
+        """The name or ID of the machine's node."""
+        if not self.is_kubernetes:
+            return on(server, "docker info --format {{.Swarm.NodeID}}").strip()
+        fields = '{.status.addresses[?(@.type=="InternalIP")].address}={.metadata.name}'
+        listed = self.client("get", "nodes", "-o", f"jsonpath={{range .items[*]}}{fields} {{end}}")
+        return dict(it.split("=") for it in listed.split())[server["private"]]
+
     def nodes(self, laptop):
         if self.is_kubernetes:
             fields = '{.status.addresses[?(@.type=="InternalIP")].address}={.status.conditions[?(@.type=="Ready")].status}'
@@ -149,6 +172,7 @@ class Cluster:
 
     def check_whole(self, laptop=LAPTOP):
         """The provider has exactly the file's machines, and they are the ready nodes of one cluster, at their private addresses."""
+        self.databases.check()
         spec, servers = self.read(), self.servers()
         wanted = sum(it.get("Size", it.get("Min")) for it in (spec["ControlPlane"], *spec["Workers"].values()))
         check(len(servers) == wanted, f"the provider has {len(servers)} machines instead of {wanted}")
@@ -158,6 +182,8 @@ class Cluster:
         check(group["ready"] == group["desired"], f"the control plane is not ready: {group['waiting']}")
         return True
 
-    def apply(self, spec):
+    def apply(self, spec, *options):
         self.write(spec)
-        return LAPTOP.show("infrakit", "apply", self.file, "--yes", "--wait", "--timeout=25m")
+        output = LAPTOP.show("infrakit", "apply", self.file, "--yes", "--wait", "--timeout=25m", *options)
+        self.databases.check()
+        return output

@@ -47,7 +47,9 @@ def main(provider, flavor, *words):
         say(name)
         result = "FAILED"
         try:
-            result = TRIALS[name](cluster, *map(int, number))
+            outcome = TRIALS[name](cluster, *map(int, number))
+            rows = cluster.databases.until_serving()
+            result = outcome + f"; none of {rows} acknowledged rows lost" * bool(rows)
         except Exception:
             print_diagnostics()
             raise
