@@ -112,6 +112,10 @@ pub(crate) fn node_spec(spec: &NodeSpec) -> models::NodeSpec {
     }
 }
 
+pub(crate) fn name(service: &models::Service) -> &str {
+    service.spec.as_ref().and_then(|it| it.name.as_deref()).unwrap_or_default()
+}
+
 /// A task of a service of so many replicas: who succeeds it has the same place.
 pub(crate) type Place = (String, i64);
 

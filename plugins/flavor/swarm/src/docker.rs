@@ -11,13 +11,13 @@ use bollard::Docker;
 use bollard::errors::Error as Fault;
 use bollard::models::{Service, Task};
 use bollard::query_parameters::{
-    DeleteNodeOptionsBuilder, ListServicesOptions, ListTasksOptionsBuilder, UpdateNodeOptionsBuilder,
-    UpdateSwarmOptionsBuilder,
+    DeleteNodeOptionsBuilder, ListServicesOptions, ListTasksOptionsBuilder, ListVolumesOptions,
+    UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
 
 use crate::address::Address;
 use crate::convert::{self, Place};
-use crate::engine::{About, Engine, Node, NodeSpec, Role, Schedule, Swarm, Tasks, Trouble};
+use crate::engine::{About, Engine, EngineVolumes, Node, NodeSpec, Role, Schedule, Swarm, Tasks, Trouble};
 use crate::script::PORT;
 use crate::{tls, token};
 
@@ -97,6 +97,13 @@ impl Remote {
     async fn list_tasks(&self, filters: HashMap<&str, Vec<&str>>) -> Result<Vec<Task>, Trouble> {
         let options = ListTasksOptionsBuilder::default().filters(&filters).build();
         self.ask(|docker| async move { docker.list_tasks(Some(options)).await }).await
+    }
+
+    async fn schedule_with(&self, task_filters: HashMap<&str, Vec<&str>>) -> Result<Schedule, Trouble> {
+        let tasks = self.list_tasks(task_filters).await?;
+        // After the tasks, so that a node or a service that a task names is missing only if it was removed.
+        let (nodes, services) = tokio::try_join!(self.nodes(), self.list_services())?;
+        Ok(Schedule { nodes, services, tasks })
     }
 
     fn trouble(&self, fault: &Fault) -> Trouble {
@@ -201,10 +208,18 @@ impl Engine for Remote {
     async fn schedule(&self) -> Result<Schedule, Trouble> {
         // The filter leaves out the task history, which is five times as long by default. Jobs are meant to be `complete`.
         let wanted = vec!["accepted", "ready", "running", "complete"];
-        let tasks = self.list_tasks([("desired-state", wanted)].into()).await?;
-        // After the tasks, so that a node or a service that a task names is missing only if it was removed.
-        let (nodes, services) = tokio::try_join!(self.nodes(), self.list_services())?;
-        Ok(Schedule { nodes, services, tasks })
+        self.schedule_with([("desired-state", wanted)].into()).await
+    }
+
+    async fn history(&self) -> Result<Schedule, Trouble> {
+        self.schedule_with(HashMap::new()).await
+    }
+
+    async fn volumes(&self) -> Result<EngineVolumes, Trouble> {
+        let listed =
+            self.ask(|docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await }).await?;
+        let is_complete = listed.warnings.is_none_or(|it| it.is_empty());
+        Ok(EngineVolumes { volumes: listed.volumes.unwrap_or_default(), is_complete })
     }
 
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble> {

@@ -37,6 +37,15 @@ pub(crate) fn may_return(node: &Node) -> bool {
     node.manager.is_none() && node.spec.labels.contains_key(MAINTAINED)
 }
 
+/// Whether a user has drained or paused the node with Docker, also if a drain of ours has followed.
+pub(crate) fn is_drained_by_user(node: &Node) -> bool {
+    match node.spec.availability {
+        Availability::Active => false,
+        Availability::Pause => true,
+        Availability::Drain => began(node).is_none() || node.spec.labels.contains_key(RETURNS_TO),
+    }
+}
+
 /// A drain of one instance.
 pub(crate) struct Drain<'a> {
     pub(crate) engine: &'a dyn Engine,

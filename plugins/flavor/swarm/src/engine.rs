@@ -1,10 +1,10 @@
 //! What is asked of a Docker engine about its Swarm, and what it answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use bollard::models::{Service, Task};
+use bollard::models::{Service, Task, Volume};
 use spi::workloads::Amounts;
 use spi::{Class, Error};
 
@@ -27,6 +27,12 @@ pub(crate) trait Engine: Send + Sync + 'static {
 
     /// All nodes and services, and the tasks that are not meant to stop.
     async fn schedule(&self) -> Result<Schedule, Trouble>;
+
+    /// All nodes and services, and every task that the Swarm remembers.
+    async fn history(&self) -> Result<Schedule, Trouble>;
+
+    /// The volumes on the engine's own machine.
+    async fn volumes(&self) -> Result<EngineVolumes, Trouble>;
 
     /// Changes the spec of a node, if this version is its newest.
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble>;
@@ -159,6 +165,20 @@ pub(crate) struct Schedule {
     pub(crate) nodes: Vec<Node>,
     pub(crate) services: Vec<Service>,
     pub(crate) tasks: Vec<Task>,
+}
+
+impl Schedule {
+    pub(crate) fn services_by_id(&self) -> HashMap<&str, &Service> {
+        self.services.iter().filter_map(|it| Some((it.id.as_deref()?, it))).collect()
+    }
+}
+
+/// The volumes of one engine.
+#[derive(Debug, Clone)]
+pub(crate) struct EngineVolumes {
+    pub(crate) volumes: Vec<Volume>,
+    /// False if a volume driver did not answer.
+    pub(crate) is_complete: bool,
 }
 
 /// Why an engine did not do something.

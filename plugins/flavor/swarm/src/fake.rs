@@ -7,10 +7,13 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bollard::models::{Service, Task, TaskState};
+use model::Description;
+use serde_json::{Value, json};
 
 use crate::engine::{
-    About, Availability, Engine, Manager, Membership, Node, NodeSpec, Role, Schedule, State, Swarm, Tasks,
-    Trouble,
+    About, Availability, Engine, EngineVolumes, Manager, Membership, Node, NodeSpec, Role, Schedule, State,
+    Swarm, Tasks, Trouble,
 };
 use crate::link;
 use crate::token::JoinToken;
@@ -34,6 +37,10 @@ pub(crate) struct World {
     pub(crate) tasks: BTreeMap<String, usize>,
     /// How many looks what a node had takes to run elsewhere.
     pub(crate) starts: usize,
+    pub(crate) services: Vec<Service>,
+    /// The tasks of `services`. They do not move.
+    pub(crate) history: Vec<Task>,
+    pub(crate) volumes: EngineVolumes,
     /// The node of the engine itself.
     pub(crate) own: String,
     pub(crate) membership: Membership,
@@ -57,6 +64,9 @@ impl Default for World {
             rivals: 0,
             tasks: BTreeMap::new(),
             starts: 0,
+            services: Vec::new(),
+            history: Vec::new(),
+            volumes: EngineVolumes { volumes: Vec::new(), is_complete: true },
             own: String::new(),
             membership: Membership::Manager,
             rotated: Vec::new(),
@@ -92,6 +102,12 @@ pub(crate) fn node(id: &str, link: &str) -> Node {
             availability: Availability::Active,
         },
     }
+}
+
+/// The instance of the node with this link.
+pub(crate) fn member(link: &str) -> Description {
+    let tags = [(link::KEY.to_owned(), link.to_owned())].into();
+    Description { id: format!("i-{link}").into(), logical_id: None, tags, properties: None, state: None }
 }
 
 /// A manager, down or not.
@@ -130,6 +146,16 @@ impl Fake {
 }
 
 impl World {
+    /// Creates or updates a service, and adds a running task on a node.
+    pub(crate) fn deploy(&mut self, name: &str, node: &str, spec: Value) {
+        let service = json!({"ID": name, "Spec": {"Name": name, "TaskTemplate": spec}});
+        self.services.retain(|it| it.id.as_deref() != Some(name));
+        self.services.push(serde_json::from_value(service).expect("a service"));
+        let task = json!({"ServiceID": name, "Slot": 1, "NodeID": node, "Spec": spec,
+            "DesiredState": "running", "Status": {"State": "running"}});
+        self.history.push(serde_json::from_value(task).expect("a task"));
+    }
+
     fn answers(&mut self) -> Result<(), Trouble> {
         if self.away {
             return Err(Trouble::Unreachable("connection refused".to_owned()));
@@ -214,7 +240,19 @@ impl Engine for Fake {
     }
 
     async fn schedule(&self) -> Result<Schedule, Trouble> {
-        Ok(Schedule { nodes: self.nodes().await?, services: Vec::new(), tasks: Vec::new() })
+        let mut schedule = self.history().await?;
+        schedule.tasks.retain(|it| it.desired_state != Some(TaskState::SHUTDOWN));
+        Ok(schedule)
+    }
+
+    async fn history(&self) -> Result<Schedule, Trouble> {
+        let nodes = self.nodes().await?;
+        let world = self.world();
+        Ok(Schedule { nodes, services: world.services.clone(), tasks: world.history.clone() })
+    }
+
+    async fn volumes(&self) -> Result<EngineVolumes, Trouble> {
+        Ok(self.world().volumes.clone())
     }
 
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble> {

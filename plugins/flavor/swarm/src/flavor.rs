@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use kit::boot;
 use model::tags;
 use model::{Allocation, Description, Health, LogicalId, Opaque};
+use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Source, Verdict};
 
@@ -26,7 +27,7 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
-use crate::{address_pool, hardware, reconnect, workloads};
+use crate::{address_pool, hardware, reconnect, volumes, workloads};
 
 /// What both flavors share.
 pub(crate) struct Engines {
@@ -515,6 +516,18 @@ impl Flavors for Nodes {
             return Err(not_yet("Docker Engine returned no nodes, not even its own"));
         }
         Ok(workloads::snapshot(self.role, &read, members, &schedule))
+    }
+
+    async fn volumes(
+        &self,
+        properties: &Opaque,
+        members: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        let read = Properties::read(properties)?;
+        if members.is_empty() || self.is_initializing(&read) {
+            return Ok(Some(Vec::new()));
+        }
+        Ok(Some(volumes::report(&*self.engines.of(&read)?.engine, members).await?))
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {

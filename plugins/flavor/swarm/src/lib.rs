@@ -40,9 +40,11 @@ mod rotation;
 mod routes;
 mod script;
 mod scripts;
+mod storage;
 mod tls;
 mod token;
 mod verdict;
+mod volumes;
 mod workloads;
 
 use std::sync::Arc;
@@ -129,6 +131,7 @@ pub fn plugin(config: Config) -> Plugin {
         .updating()
         .maintaining()
         .with_workloads()
+        .with_volumes()
         .handling_lost_instances()
         .telling_sources()
         .with_dry_runs()

@@ -1,5 +1,6 @@
 //! Which node an instance is, and what the Swarm's view of that node says about its health.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -46,6 +47,36 @@ impl Who {
             Who::Node(id) => node.id == *id,
             Who::Nobody => false,
         }
+    }
+}
+
+/// Finds the nodes of many instances, without a pass over all nodes for each.
+pub(crate) struct NodeIndex<'a> {
+    nodes: &'a [Node],
+    by_link: HashMap<&'a str, Vec<&'a Node>>,
+}
+
+impl<'a> NodeIndex<'a> {
+    pub(crate) fn new(nodes: &'a [Node]) -> Self {
+        let mut by_link: HashMap<&str, Vec<&Node>> = HashMap::new();
+        for node in nodes {
+            if let Some(link) = node.labels.get(link::KEY) {
+                by_link.entry(link).or_default().push(node);
+            }
+        }
+        Self { nodes, by_link }
+    }
+
+    pub(crate) fn nodes_of(&self, instance: &Description) -> Vec<&'a Node> {
+        match Who::is(instance) {
+            Who::Link(link) => self.by_link.get(link.as_str()).cloned().unwrap_or_default(),
+            who @ (Who::Address(_) | Who::Node(_) | Who::Nobody) => who.among(self.nodes),
+        }
+    }
+
+    /// Of a machine that has joined twice, it is the node that is ready, or else the newer one.
+    pub(crate) fn current_node(&self, instance: &Description) -> Option<&'a Node> {
+        self.nodes_of(instance).into_iter().max_by_key(|it| (it.state == State::Ready, it.joined))
     }
 }
 
@@ -110,18 +141,25 @@ fn may_be_behind(node: &Node) -> bool {
     age.is_some_and(|age| age < EACH * node.version.min(MOST) as u32)
 }
 
+fn boot_is(node: &Node, state: &str) -> bool {
+    let boot = [&node.labels, &node.spec.labels].map(|it| it.get(link::BOOT).map(String::as_str));
+    boot.contains(&Some(state)) && !boot.contains(&Some("finished"))
+}
+
+pub(crate) fn is_booting(node: &Node) -> bool {
+    boot_is(node, "running")
+}
+
 fn of_node(role: Role, node: &Node) -> Verdict {
     let verdict = |health, message: String| {
         let message = format!("node {} ({}) {message}", node.id, node.hostname);
         Verdict::new(health, message)
     };
-    let boot = [&node.labels, &node.spec.labels].map(|it| it.get(link::BOOT).map(String::as_str));
-    let boot_is = |state| boot.contains(&Some(state)) && !boot.contains(&Some("finished"));
     match (node.state, role, &node.manager) {
-        (State::Ready, ..) if boot_is("failed") => {
+        (State::Ready, ..) if boot_is(node, "failed") => {
             verdict(Health::Unhealthy, "has joined, but its boot script failed".to_owned())
         }
-        (State::Ready, ..) if boot_is("running") => {
+        (State::Ready, ..) if is_booting(node) => {
             verdict(Health::Unknown, "has joined, but its boot script has not finished".to_owned())
         }
         (State::Down, ..) => {

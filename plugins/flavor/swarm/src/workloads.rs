@@ -8,14 +8,14 @@ mod placement;
 
 use std::collections::HashMap;
 
-use bollard::models::{Service, Task, TaskState};
+use bollard::models::{Task, TaskState};
 use model::Description;
 use spi::workloads::{self, Labels, Snapshot, Workload};
 
 use crate::engine::{Availability, Node, Role, Schedule, State};
 use crate::hardware::{self, GPU, MISSING_LABEL};
 use crate::properties::Properties;
-use crate::verdict::Who;
+use crate::verdict::NodeIndex;
 use crate::{convert, link};
 use label_names::{ARCHITECTURE, ENGINE_LABELS, HOSTNAME, ID, IP, NODE_LABELS, OS, ROLE, plugin_label};
 
@@ -26,8 +26,7 @@ pub(crate) fn snapshot(
     schedule: &Schedule,
 ) -> Snapshot {
     let instances = instances_by_node(members, &schedule.nodes);
-    let services: HashMap<&str, &Service> =
-        schedule.services.iter().filter_map(|it| Some((it.id.as_deref()?, it))).collect();
+    let services = schedule.services_by_id();
     let (mut assigned, mut pending) = (HashMap::<&str, Vec<Workload>>::new(), Vec::new());
     for task in schedule.tasks.iter().filter(|it| is_wanted(it)) {
         let service = task.service_id.as_deref().and_then(|id| services.get(id).copied());
@@ -68,23 +67,9 @@ fn is_wanted(task: &Task) -> bool {
     !matches!(task.desired_state, Some(TaskState::SHUTDOWN | TaskState::REMOVE)) && !convert::has_ended(task)
 }
 
-/// Each member has at most one node. Of a machine that has joined twice, it is the node that is ready.
 fn instances_by_node<'a>(members: &'a [Description], nodes: &'a [Node]) -> HashMap<&'a str, &'a Description> {
-    let mut by_link: HashMap<&str, Vec<&Node>> = HashMap::new();
-    for node in nodes {
-        if let Some(link) = node.labels.get(link::KEY) {
-            by_link.entry(link).or_default().push(node);
-        }
-    }
-    let node_of = |member: &'a Description| {
-        let found = match Who::is(member) {
-            Who::Link(link) => by_link.get(link.as_str())?.clone(),
-            who @ (Who::Address(_) | Who::Node(_) | Who::Nobody) => who.among(nodes),
-        };
-        let node = found.into_iter().max_by_key(|it| (it.state == State::Ready, it.joined))?;
-        Some((node.id.as_str(), member))
-    };
-    members.iter().filter_map(node_of).collect()
+    let index = NodeIndex::new(nodes);
+    members.iter().filter_map(|member| Some((index.current_node(member)?.id.as_str(), member))).collect()
 }
 
 /// The labels that the node shares with its group, and its own labels.

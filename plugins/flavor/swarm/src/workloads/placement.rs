@@ -13,9 +13,7 @@ use super::label_names::{
     ARCHITECTURE, ENGINE_LABELS, HOSTNAME, ID, IP, NODE_LABELS, OS, ROLE, plugin_label,
 };
 use crate::convert;
-
-/// The service label that overrides whether its tasks may be moved: `true` or `false`.
-const MOVABLE: &str = "infrakit.movable";
+use crate::storage::{self, MOVABLE, mounts};
 
 /// A task with the rules that a new machine has to meet.
 pub(super) fn workload(task: &Task, service: Option<&Service>) -> Workload {
@@ -65,12 +63,12 @@ pub(super) fn assigned_workload(task: &Task, service: Option<&Service>) -> Workl
     workload.pinned = match movable.map(String::as_str) {
         Some("true") => String::new(),
         Some("false") => format!("its service has the label {MOVABLE}=false"),
-        _ => why_pinned(task).unwrap_or_default(),
+        _ => why_pinned(task, service).unwrap_or_default(),
     };
     workload
 }
 
-fn why_pinned(task: &Task) -> Option<String> {
+fn why_pinned(task: &Task, service: Option<&Service>) -> Option<String> {
     if task.job_iteration.is_some() {
         return Some("it is a job that has not finished".to_owned());
     }
@@ -81,18 +79,12 @@ fn why_pinned(task: &Task) -> Option<String> {
     if let Some(constraint) = constraints(task).find(|it| requirement(it).is_none()) {
         return Some(format!("the autoscaler cannot evaluate its constraint `{constraint}`"));
     }
-    mounts(spec).find_map(|mount| {
-        let name = mount.source.as_deref().filter(|it| !it.is_empty())?;
-        let options =
-            mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref()?.options.as_ref());
-        // With options, the local driver mounts something else, such as an NFS share.
-        let is_local = volume_driver(mount).is_none() && options.is_none_or(|it| it.is_empty());
-        if mount.typ == Some(MountType::CLUSTER) {
-            return Some(format!("the autoscaler cannot tell which nodes reach its cluster volume `{name}`"));
-        }
-        (mount.typ == Some(MountType::VOLUME) && is_local)
-            .then(|| format!("its volume `{name}` is stored on the node"))
-    })
+    if let Some(mount) = mounts(spec).find(|it| it.typ == Some(MountType::CLUSTER)) {
+        let name = mount.source.as_deref().unwrap_or_default();
+        return Some(format!("the autoscaler cannot tell which nodes reach its cluster volume `{name}`"));
+    }
+    let data = storage::local_mounts(task, service, None).into_iter().find(|it| !it.is_cache)?;
+    Some(format!("`{}` is stored on the node", data.name))
 }
 
 fn placement(task: &Task) -> Option<&TaskSpecPlacement> {
@@ -145,10 +137,6 @@ fn host_ports(service: Option<&Service>) -> impl Iterator<Item = String> {
         let port = it.published_port.filter(|port| *port > 0)?;
         Some(format!("port {port}/{}", it.protocol.map_or_else(|| "tcp".to_owned(), |it| it.to_string())))
     })
-}
-
-fn mounts(spec: &TaskSpec) -> impl Iterator<Item = &Mount> {
-    spec.container_spec.iter().flat_map(|it| &it.mounts).flatten()
 }
 
 /// `None` for the local driver, which every engine has.

@@ -1,18 +1,14 @@
+use bollard::models::Service;
 use model::Opaque;
 use serde_json::{Value, json};
 use spi::workloads::{Amounts, CPU, MEMORY};
 
 use super::*;
-use crate::fake;
+use crate::fake::{self, member};
 
 const PLAIN: &str = r#"{"SwarmJoinIP":"10.0.0.1"}"#;
 const DECLARED: &str = r#"{"SwarmJoinIP":"10.0.0.1","EngineLabels":{"Tier":"Web"},
     "Capacity":{"CPU":4,"Memory":"16Gi","Architecture":"arm64"},"GPUs":{"Count":2,"Model":"A100"}}"#;
-
-fn member(link: &str) -> Description {
-    let tags = [(link::KEY.to_owned(), link.to_owned())].into();
-    Description { id: format!("i-{link}").into(), logical_id: None, tags, properties: None, state: None }
-}
 
 /// A running task of the service `web` on the node `a`, with these fields changed.
 fn task(changes: Value) -> Task {
@@ -197,7 +193,8 @@ fn a_task_that_would_lose_something_is_pinned_unless_its_service_says_otherwise(
     for (spec, why) in [
         (json!({"Placement": {"Constraints": ["node.ip==10.0.0.0/8"]}}), "node.ip==10.0.0.0/8"),
         (json!({"RestartPolicy": {"Condition": "none"}}), "restart condition"),
-        (volume(json!({})), "`data` is stored on the node"),
+        (volume(json!({})), "`volume/data` is stored on the node"),
+        (mount(json!({"Type": "bind", "Source": "/srv/db"})), "`bind/srv/db` is stored on the node"),
         (mount(json!({"Type": "cluster", "Source": "data"})), "cluster volume"),
         (volume(json!({"Name": "local", "Options": {"type": "nfs"}})), ""),
         (volume(json!({"Name": "ebs"})), ""),
