@@ -11,31 +11,17 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Toleration};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::ResourceExt;
 use kube::api::ListParams;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::api::{ApiServer, timed};
 use crate::cluster::Cluster;
+use crate::cordon::{
+    CORDONED, DETACHING_SINCE, DRAINED, DRAINING, EVICTING_SINCE, MAINTAINED, enter_maintenance,
+    leave_maintenance,
+};
 use crate::machine::{Machine, belongs_to_node, readiness};
 use crate::properties::{Properties, Role};
-
-/// The annotation with the time of the latest call that drained a Node in order to destroy it.
-pub(crate) const DRAINING: &str = "infrakit.io/draining";
-/// The annotation of a Node whose drain has completed, so that its machine is about to be destroyed.
-pub(crate) const DRAINED: &str = "infrakit.io/drained";
-/// The annotation of a Node that such a drain has cordoned. An abandoned drain does not undo somebody else's cordon.
-const CORDONED: &str = "infrakit.io/cordoned";
-/// The annotation of a worker that has been in maintenance. It may be stopped in a warm pool while another machine has its slot,
-/// and it may return in any slot. The annotation therefore stays for good.
-pub(crate) const MAINTAINED: &str = "infrakit.io/maintained";
-
-/// The annotation of a Node in maintenance. It is `true` if the Node was cordoned before, and then stays so afterwards.
-const WAS_CORDONED: &str = "infrakit.io/was-cordoned";
-
-/// The annotation with the time of the first eviction.
-const EVICTING_SINCE: &str = "infrakit.io/evicting-since";
-/// The annotation with the time from which a drain has waited only for VolumeAttachments.
-const DETACHING_SINCE: &str = "infrakit.io/detaching-since";
 
 /// A broken CSI driver must not block replacements. The plugins of both `CloudProvider`s keep the volumes of a destroyed machine.
 const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
@@ -147,15 +133,6 @@ async fn check_attachments_gone(api: &ApiServer, node: &Node, remaining: &[Pod])
     }
     api.patch_node(&name, json!({"metadata": {"annotations": {DETACHING_SINCE: since.to_string()}}})).await?;
     Err(held(&format!("waiting for the volume {volume} to detach")))
-}
-
-/// The patch that undoes the drain of a Node that stays after all.
-pub(crate) fn undo_drain(node: &Node) -> Value {
-    let mut patch = json!({"metadata": {"annotations": {DRAINING: null, DRAINED: null, CORDONED: null, EVICTING_SINCE: null, DETACHING_SINCE: null}}});
-    if node.annotations().contains_key(CORDONED) {
-        patch["spec"] = json!({"unschedulable": null});
-    }
-    patch
 }
 
 async fn evict_all(api: &ApiServer, name: &str, properties: &Properties) -> Result<(), String> {
@@ -282,24 +259,6 @@ impl Cluster<'_> {
     }
 }
 
-/// A repeated call keeps what the first one has recorded.
-fn enter_maintenance(node: &Node) -> Value {
-    let is_cordoned = node.spec.as_ref().and_then(|it| it.unschedulable) == Some(true);
-    let is_foreign =
-        is_cordoned && ![CORDONED, EVICTING_SINCE].iter().any(|it| node.annotations().contains_key(*it));
-    let was_cordoned =
-        node.annotations().get(WAS_CORDONED).cloned().unwrap_or_else(|| is_foreign.to_string());
-    json!({"spec": {"unschedulable": true}, "metadata": {"annotations": {WAS_CORDONED: was_cordoned}}})
-}
-
-fn leave_maintenance(node: &Node) -> Value {
-    let mut patch = json!({"metadata": {"annotations": {EVICTING_SINCE: null, DETACHING_SINCE: null, WAS_CORDONED: null}}});
-    if node.annotations().get(WAS_CORDONED).is_none_or(|it| it != "true") {
-        patch["spec"] = json!({"unschedulable": null});
-    }
-    patch
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -316,17 +275,6 @@ mod tests {
             [("n", "ns/other", Some("pv")), ("n", "ns/data", None), ("m", "ns/other", None)]
         {
             assert_eq!(unused_attachment(node, &attachments, &[claim.to_owned()], &volumes), expected);
-        }
-    }
-
-    #[test]
-    fn maintenance_leaves_a_cordon_that_it_did_not_make() {
-        let node = |json: Value| serde_json::from_value::<Node>(json).expect("a Node");
-        for is_cordoned in [false, true] {
-            let entered =
-                enter_maintenance(&node(json!({"metadata": {}, "spec": {"unschedulable": is_cordoned}})));
-            assert_eq!(enter_maintenance(&node(entered.clone())), entered);
-            assert_eq!(leave_maintenance(&node(entered)).get("spec").is_none(), is_cordoned);
         }
     }
 }

@@ -10,6 +10,7 @@ mod cloud_controller;
 mod cluster;
 mod cluster_settings;
 mod connect;
+mod cordon;
 mod core_dns;
 mod downloads;
 mod drain;

@@ -11,7 +11,7 @@ use spi::{Finding, Review};
 
 use crate::api::ApiServer;
 use crate::cluster::Cluster;
-use crate::drain::{DRAINED, DRAINING, MAINTAINED, undo_drain};
+use crate::cordon::{DRAINED, DRAINING, MAINTAINED, undo_drain};
 use crate::keys::{self, DAY, KeyKind};
 use crate::machine::{
     CONTROL_PLANE_LABEL, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_knows, readiness,

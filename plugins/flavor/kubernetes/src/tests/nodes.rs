@@ -3,7 +3,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
 
 use super::*;
-use crate::drain::{DRAINED, DRAINING, MAINTAINED, detaching_volume, has_returned, must_leave, undo_drain};
+use crate::cordon::{DRAINED, DRAINING, MAINTAINED, undo_drain};
+use crate::drain::{detaching_volume, has_returned, must_leave};
 use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name, proxy_hash, proxy_knows, short_hash};
 use crate::membership::{Member, Membership};
 use crate::review::{is_due, stale_nodes};
