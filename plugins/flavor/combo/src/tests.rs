@@ -1,5 +1,6 @@
 use model::tags::Tags;
 use spi::Attachment;
+use spi::volumes::Volume;
 
 use super::*;
 
@@ -131,6 +132,26 @@ impl Flavors for Tunable {
         Ok(snapshot)
     }
 
+    /// Each member holds a volume that is named after the properties, and has lost all others.
+    async fn volumes(
+        &self,
+        properties: &Opaque,
+        members: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        if properties.as_json() == "0" {
+            return Err(Error::new(Class::Unavailable, "no answer"));
+        }
+        let volume =
+            Volume { name: format!("volume/{}", properties.as_json()), users: vec!["service/db".into()] };
+        let report = |member: &VolumeQuery| VolumeReport {
+            instance: member.instance.id.to_string(),
+            volumes: vec![volume.clone()],
+            released: member.known.clone(),
+            in_maintenance: true,
+        };
+        Ok(Some(members.iter().map(report).collect()))
+    }
+
     async fn update(&self, properties: &Opaque, _: &Description) -> Result<(), Error> {
         Err(Error::internal(format!("told {}", properties.as_json())))
     }
@@ -176,6 +197,32 @@ async fn workloads_come_from_the_child_that_reports_them() {
     let error =
         combo.workloads(&Opaque::from_json(r#"[{"Plugin":"A"}]"#), &members).await.expect_err("no child can");
     assert_eq!(error.class, Class::InvalidSpec);
+}
+
+#[tokio::test]
+async fn volumes_and_their_errors_come_from_the_child_that_reports_them() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let directory = Directory::new(dir.path());
+    let plain = Plugin::default().with_flavor("", Arc::new(Child("A", Health::Healthy)));
+    let reporting = Plugin::default().with_flavor("", Arc::new(Tunable)).with_volumes();
+    let _running = [("A", plain), ("T", reporting), ("combo", plugin(directory.clone()))]
+        .map(|(name, plugin)| spi::serve(dir.path(), name, plugin).expect("it is served"));
+    let combo = directory.find(&"combo".into()).expect("found").client().flavors("");
+    let instance =
+        Description { id: "i".into(), logical_id: None, tags: Tags::new(), properties: None, state: None };
+    let members = [VolumeQuery { instance, known: vec!["volume/old".into()] }];
+    let volumes = async |children: &str| combo.volumes(&Opaque::from_json(children), &members).await;
+
+    let expected = VolumeReport {
+        instance: "i".into(),
+        volumes: vec![Volume { name: "volume/7".into(), users: vec!["service/db".into()] }],
+        released: vec!["volume/old".into()],
+        in_maintenance: true,
+    };
+    assert_eq!(volumes(r#"[{"Plugin":"A"},{"Plugin":"T","Properties":7}]"#).await, Ok(Some(vec![expected])));
+    assert_eq!(volumes(r#"[{"Plugin":"A"}]"#).await, Ok(None));
+    let error = volumes(r#"[{"Plugin":"A"},{"Plugin":"T","Properties":0}]"#).await.expect_err("T fails");
+    assert!(error.message.contains("T: no answer"), "{error}");
 }
 
 #[tokio::test]
