@@ -6,6 +6,7 @@
 
 mod add_ons;
 mod api;
+mod caches;
 mod cloud_controller;
 mod cluster;
 mod cluster_settings;

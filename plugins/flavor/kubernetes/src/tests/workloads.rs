@@ -235,6 +235,26 @@ fn a_pod_is_pinned_unless_it_is_known_to_start_elsewhere() {
 }
 
 #[test]
+fn a_pod_with_local_storage_is_pinned_unless_that_is_a_cache() {
+    let listed = format!("{SAFE_TO_EVICT}-local-volumes");
+    let scratch = json!({"name": "scratch", "emptyDir": {}});
+    let path = json!({"name": "path", "hostPath": {"path": "/var/log"}});
+    for (volumes, metadata, is_pinned) in [
+        (json!([scratch]), json!({}), true),
+        (json!([path]), json!({}), true),
+        (json!([{"name": "shm", "emptyDir": {"medium": "Memory"}}]), json!({}), false),
+        (json!([scratch, path]), json!({"annotations": {&listed: "scratch"}}), true),
+        (json!([scratch, path]), json!({"annotations": {&listed: "path,scratch"}}), false),
+        (json!([scratch, path]), json!({"annotations": {SAFE_TO_EVICT: "true"}}), false),
+        (json!([scratch, path]), json!({"annotations": {"infrakit.io/cache": "true"}}), false),
+        (json!([scratch, path]), json!({"ownerReferences": owner("DaemonSet")}), false),
+    ] {
+        let workload = running(json!({"metadata": metadata, "spec": {"volumes": volumes}}));
+        assert_eq!(!workload.pinned.is_empty(), is_pinned, "{volumes} {metadata}");
+    }
+}
+
+#[test]
 fn a_node_is_schedulable_when_it_is_ready_and_complete() {
     let taint = |key: &str, effect: &str| json!({"spec": {"taints": [{"key": key, "effect": effect}]}});
     let gpus = |count: &str| json!({"metadata": {"labels": {"infrakit.io/gpus": "2"}}, "status": {"allocatable": {"nvidia.com/gpu": count}}});

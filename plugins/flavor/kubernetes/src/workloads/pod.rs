@@ -8,10 +8,9 @@ use kube::core::{Selector, SelectorExt};
 use spi::workloads::{Amounts, PODS, Toleration, Workload};
 
 use super::selectors::{self, Selectors};
+use crate::caches::{SAFE_TO_EVICT, is_cache_volume};
 use crate::machine::{HOSTNAME_LABEL, belongs_to_node};
 use crate::quantity::amounts;
-
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 pub(super) enum Placement {
     On(String),
@@ -175,6 +174,16 @@ fn untranslated_rule(pod: &Pod, spec: &PodSpec) -> Option<&'static str> {
     rules.into_iter().find_map(|(applies, rule)| applies.then_some(rule))
 }
 
+/// The name of a volume that keeps the pod's Node, by the rules of cluster-autoscaler.
+fn local_storage<'a>(pod: &Pod, spec: &'a PodSpec) -> Option<&'a str> {
+    let is_local = |volume: &&core::Volume| {
+        let is_on_disk = volume.empty_dir.as_ref().is_some_and(|it| it.medium.as_deref() != Some("Memory"));
+        is_on_disk || volume.host_path.is_some()
+    };
+    let local = spec.volumes.iter().flatten().filter(is_local);
+    local.map(|volume| volume.name.as_str()).find(|name| !is_cache_volume(pod, name))
+}
+
 fn pinned(pod: &Pod, spec: &PodSpec) -> Option<String> {
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
@@ -186,6 +195,11 @@ fn pinned(pod: &Pod, spec: &PodSpec) -> Option<String> {
         _ if pod.owner_references().iter().all(|it| it.controller != Some(true)) => {
             Some("it has no controller that would create it again".into())
         }
-        _ => untranslated_rule(pod, spec).map(|rule| format!("its {rule} cannot be simulated")),
+        _ => match local_storage(pod, spec) {
+            Some(volume) => {
+                Some(format!("its volume `{volume}` is local storage, and is not marked as a cache"))
+            }
+            None => untranslated_rule(pod, spec).map(|rule| format!("its {rule} cannot be simulated")),
+        },
     }
 }
