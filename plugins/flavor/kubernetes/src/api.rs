@@ -26,6 +26,8 @@ use crate::version::Version;
 
 pub(crate) const SYSTEM: &str = "kube-system";
 pub(crate) const ADMINS: &str = "kubeadm:cluster-admins";
+/// A large cluster takes longer to list all objects of a kind than to answer other requests.
+pub(crate) const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connections to the API servers of one cluster.
 #[derive(Clone)]
@@ -54,6 +56,14 @@ pub(crate) async fn within<T>(
         Ok(result) => result.map_err(explain),
         Err(_) => Err(format!("no response within {timeout:?}")),
     }
+}
+
+/// All objects that the parameters select, as a consistent read.
+pub(crate) async fn list<K>(objects: Api<K>, params: ListParams) -> Result<Vec<K>, String>
+where
+    K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,
+{
+    Ok(within(LIST_TIMEOUT, objects.list(&params)).await?.items)
 }
 
 pub(crate) fn explain(error: kube::Error) -> String {

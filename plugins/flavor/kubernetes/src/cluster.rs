@@ -21,6 +21,7 @@ use crate::properties::{Network, Properties, Role};
 use crate::record::{self, Record, Turn};
 use crate::roster::Roster;
 use crate::topology::{Topology, scope_name};
+use crate::volumes::Pods;
 use crate::watch::{Mirrors, Tables};
 
 /// The health checks of a large group share one probe of the API servers for this long.
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     /// The zones of the Nodes that lack a zone label, by cluster and Node. A health check knows the zone, but may change nothing.
     pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
     pub(crate) inventories: Mirrors<Inventory>,
+    pub(crate) pods: Mirrors<Pods>,
     pub(crate) add_ons: AddOnMemory,
 }
 
@@ -57,6 +59,7 @@ impl Default for Shared {
             absent_urls: Memo::new(Duration::from_secs(30)),
             missing_zones: Mutex::default(),
             inventories: Mirrors::default(),
+            pods: Mirrors::default(),
             add_ons: AddOnMemory::default(),
         }
     }

@@ -22,6 +22,14 @@ pub(crate) const EVICTING_SINCE: &str = "infrakit.io/evicting-since";
 /// The annotation with the time from which a drain has waited only for VolumeAttachments.
 pub(crate) const DETACHING_SINCE: &str = "infrakit.io/detaching-since";
 
+/// Whether the Node has a cordon that none of the managers' drains has made.
+pub(crate) fn is_cordoned_by_user(node: &Node) -> bool {
+    let annotations = node.annotations();
+    let is_own =
+        annotations.contains_key(CORDONED) || annotations.get(WAS_CORDONED).is_some_and(|it| it == "false");
+    !is_own && node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true)
+}
+
 /// The patch that undoes the drain of a Node that stays after all.
 pub(crate) fn undo_drain(node: &Node) -> Value {
     let mut patch = json!({"metadata": {"annotations": {DRAINING: null, DRAINED: null, CORDONED: null, EVICTING_SINCE: null, DETACHING_SINCE: null}}});

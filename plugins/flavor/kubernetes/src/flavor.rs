@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 use model::{Allocation, Description, Health, Opaque, Problem};
+use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
 
@@ -17,6 +18,7 @@ use crate::cluster_settings::ClusterSettings;
 use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
+use crate::volumes::{Storage, node_names};
 use crate::{kubeconfig, topology};
 
 /// The managers wait 15 s for a call. A reply after that would lose its explanation.
@@ -245,6 +247,26 @@ impl Flavors for Flavor {
         };
         let snapshot = tokio::time::timeout(CALL_TIMEOUT, read).await;
         snapshot.unwrap_or_else(|_| Err("still listing the Nodes and pods".into())).map_err(not_yet)
+    }
+
+    async fn volumes(
+        &self,
+        properties: &Opaque,
+        members: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        let nodes = node_names(members);
+        if nodes.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        let cluster = self.cluster(properties)?;
+        if !cluster.is_established() {
+            return Err(not_yet("waiting for `kubeadm init` to complete"));
+        }
+        let read =
+            async { Storage::read(&cluster.api().await?, &nodes, cluster.watched(&self.shared.pods)).await };
+        let storage = tokio::time::timeout(CALL_TIMEOUT, read).await;
+        let storage = storage.unwrap_or_else(|_| Err("still listing the volumes and pods".into()));
+        Ok(Some(storage.map_err(not_yet)?.reports(members)))
     }
 
     async fn can_update(&self, from: &Opaque, to: &Opaque) -> Result<bool, Error> {

@@ -41,6 +41,7 @@ mod snapshot;
 mod tests;
 mod topology;
 mod version;
+mod volumes;
 mod watch;
 mod webhooks;
 mod workloads;
@@ -78,5 +79,6 @@ pub fn plugin() -> Plugin {
         .maintaining()
         .updating()
         .with_workloads()
+        .with_volumes()
         .with_dry_runs()
 }

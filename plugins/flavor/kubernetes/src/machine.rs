@@ -29,6 +29,9 @@ pub(crate) const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-pl
 /// Hashes of the addresses that the machine's local proxy knows.
 pub(crate) const PROXY_LABEL: &str = "infrakit.io/proxy";
 
+/// The annotation of the API object that stands for a static pod.
+pub(crate) const MIRROR_POD: &str = "kubernetes.io/config.mirror";
+
 pub(crate) fn short_hash(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..5])
 }
@@ -110,6 +113,6 @@ pub(crate) fn readiness(node: &Node) -> (&str, &str) {
 
 /// Whether it is a static pod or the pod of a DaemonSet.
 pub(crate) fn belongs_to_node(pod: &Pod) -> bool {
-    pod.annotations().contains_key("kubernetes.io/config.mirror")
+    pod.annotations().contains_key(MIRROR_POD)
         || pod.owner_references().iter().any(|it| it.kind == "DaemonSet" && it.controller == Some(true))
 }

@@ -1,6 +1,7 @@
 //! Tests that need no cluster. `cluster-tests/machines` has those with real kubeadm.
 
 mod add_ons;
+mod api_server;
 mod assigned;
 mod boot_script;
 mod following;
@@ -13,6 +14,7 @@ mod membership;
 mod nodes;
 mod readiness;
 mod validation;
+mod volumes;
 mod workloads;
 
 use std::sync::Arc;
