@@ -92,6 +92,16 @@ suite_cluster_disasters() {
     cluster_trials aws kubernetes 1+1 roll-back large-backup delete
 }
 
+suite_cluster_data() {
+    local provider flavor release
+    for provider in hetzner ssh; do
+        for flavor in swarm kubernetes; do cluster_trials $provider $flavor 3+2 data delete; done
+    done
+    # The release is built without the plugin `hetzner`.
+    release=$(deploy/build-old-release 0.5.0)
+    cluster_trials aws swarm 1+1 "from-release=$release" delete
+}
+
 suite_cluster_upkeep() {
     cluster_trials ssh kubernetes 1+1 doctor add-ons only-ssh dead-webhook delete
     cluster_trials ssh swarm 1+1 max-age doctor delete

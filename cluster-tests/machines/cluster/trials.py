@@ -1,18 +1,22 @@
-"""Tries `infrakit cluster` in a running account: `trials.py PROVIDER FLAVOR [CONTROL_PLANE+WORKERS] [load-balancer] [TRIAL[=N]...]`.
+"""Tries `infrakit cluster` in a running account: `trials.py PROVIDER FLAVOR [CONTROL_PLANE+WORKERS] [load-balancer] [TRIAL[=VALUE]...]`.
 
-The defaults are 3+2, and `create access change delete`. N is the least number of kills for `kills`, and the number of workers for
-`many-workers`. The first failure ends the run. Times are reported, not judged.
+The defaults are 3+2, and `create access change delete`. VALUE is the least number of kills for `kills`, the number of workers for
+`many-workers`, a list of events for `data`, and the absolute path of a release's program for `from-release` and `healing-versus`.
+The first failure ends the run. Times are reported, not judged.
 """
 
+import inspect
 import re
 import sys
 
 import disasters
 import drills
 import life_cycle as life
+import releases
 import staying_current
 from add_ons import add_ons
 from cloud_controller import cloud_controller
+from data_events import data
 from kills import kills
 from many_workers import many_workers
 from new_program import new_program
@@ -26,6 +30,7 @@ ALL += [life.full_disk, life.versus_script, cloud_controller, kills, many_worker
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.named_survivor, only_ssh]
+ALL += [data, releases.from_release, releases.healing_versus]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 
@@ -36,18 +41,27 @@ def print_diagnostics():
         say(f"{it['private']}:\n{on(it, script, codes=range(256))}")
 
 
+def is_trial(word):
+    name, *values = word.split("=", 1)
+    try:
+        inspect.signature(TRIALS[name]).bind("cluster", *values)
+    except (KeyError, TypeError):
+        return False
+    return True
+
+
 def main(provider, flavor, *words):
     sizes = next((it for it in words if re.fullmatch(r"\d\+\d+", it)), "3+2")
     wanted = [it for it in words if it not in (sizes, "load-balancer")] or ["create", "access", "change", "delete"]
-    if not all(it in TRIALS or re.fullmatch(r"(kills|many-workers)=\d+", it) for it in wanted):
+    if not all(is_trial(it) for it in wanted):
         sys.exit(f"error: choose trials from {', '.join(TRIALS)}\n{__doc__}")
     cluster = Cluster(provider, flavor, *map(int, sizes.split("+")), has_load_balancer="load-balancer" in words)
     life.add_earlier_entries()
-    for name, *number in (it.split("=") for it in wanted):
+    for name, *values in (it.split("=", 1) for it in wanted):
         say(name)
         result = "FAILED"
         try:
-            outcome = TRIALS[name](cluster, *map(int, number))
+            outcome = TRIALS[name](cluster, *(int(it) if it.isdigit() else it for it in values))
             rows = cluster.databases.until_serving()
             result = outcome + f"; none of {rows} acknowledged rows lost" * bool(rows)
         except Exception:

@@ -1,0 +1,85 @@
+"""The trials that compare the current program with an earlier release. Each takes the path of that release's program."""
+
+import json
+import shutil
+import statistics
+import time
+from contextlib import contextmanager
+
+import data_events
+from laptops import LAPTOP
+from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL
+from support import check, run, say, until
+from topology import STATE
+
+ROUNDS = 3
+
+
+@contextmanager
+def laptop_with(program):
+    installed, current = STATE / "bin/infrakit", STATE / "infrakit-current"
+    run("strip", "-o", str(STATE / "infrakit-earlier"), program)
+    shutil.move(installed, current)
+    shutil.move(STATE / "infrakit-earlier", installed)
+    try:
+        yield
+    finally:
+        shutil.move(current, installed)
+
+
+def from_release(cluster, program):
+    """The release creates the cluster and the databases start under it. `cluster upgrade` must then keep every machine."""
+    cluster.delete()
+    with laptop_with(program):
+        cluster.ensure()
+        cluster.databases.ensure(data_events.CERTIFICATES, cluster.servers(CONTROL_PLANE)[-1])
+    before = cluster.identities()
+    LAPTOP.show("infrakit", "cluster", "upgrade", cluster.file, "--yes")
+    for role in (ORDERS, data_events.CERTIFICATES):
+        data_events.until_reported(cluster, role)
+    cluster.apply(cluster.read())
+    data_events.label(cluster)
+    cluster.check_whole()
+    check(cluster.identities() == before, "the upgrade has replaced a machine")
+    return "no machine replaced; both volumes are reported, and a change that would destroy them is refused"
+
+
+def seconds_to_heal(cluster, pool):
+    """The leader's machine stays, so no time includes an election."""
+    managers = json.loads(cluster.infrakit("node", "ls", "-o", "json"))["items"]
+    [leader] = [it["address"] for it in managers if it["role"] == "Leader"]
+    victim = next(it for it in cluster.servers(pool) if not leader.startswith(f"{it['private']}:"))
+    before, began = cluster.identities(), time.monotonic()
+    ACCOUNT.lose(victim["id"])
+
+    def has_healed():
+        is_ready = all(it["state"] == "Ready" for it in data_events.slots(cluster, pool))
+        return cluster.identities() - before and is_ready and cluster.check_whole()
+
+    until(f"{pool} has healed", has_healed, 1500, 0.5)
+    seconds = time.monotonic() - began
+    say(f"{pool} has healed after {seconds:.1f} s")
+    return seconds
+
+
+def median_times(cluster):
+    """Each program gets a new cluster without a database."""
+    cluster.init()
+    cluster.create()
+    times = {POOL: [], CONTROL_PLANE: []}
+    for _ in range(ROUNDS):
+        for pool, seconds in times.items():
+            seconds.append(seconds_to_heal(cluster, pool))
+    cluster.delete()
+    return {pool: statistics.median(it) for pool, it in times.items()}
+
+
+def healing_versus(cluster, program):
+    check(cluster.managers >= 3 and cluster.workers and cluster.provider != "ssh", "this trial needs 3+1 machines of a cloud")
+    cluster.delete()
+    with laptop_with(program):
+        earlier = median_times(cluster)
+    current = median_times(cluster)
+    ratios = {pool: current[pool] / it for pool, it in earlier.items()}
+    result = "; ".join(f"{pool} {current[pool]:.1f} s, {it:.2f} times the release's {earlier[pool]:.1f} s" for pool, it in ratios.items())
+    return f"medians of {ROUNDS}: {result}"
