@@ -53,12 +53,14 @@ fn main() -> Result<(), Failed> {
     }
     // The digest of a plan file covers its JSON. Fields added after 0.3.0 are left out when unset, so that older files stay valid.
     for (field, is_unset) in [
-        ("min_size", "Option::is_none"),
-        ("max_size", "Option::is_none"),
-        ("keep_size", "std::ops::Not::not"),
+        ("Spec.min_size", "Option::is_none"),
+        ("Spec.max_size", "Option::is_none"),
+        ("Spec.keep_size", "std::ops::Not::not"),
+        ("Spec.discard_data", "std::ops::Not::not"),
+        ("KeptPlan.volumes", "Vec::is_empty"),
     ] {
         build = build.field_attribute(
-            format!(".infrakit.v1.Spec.{field}"),
+            format!(".infrakit.v1.{field}"),
             format!("#[serde(skip_serializing_if = {is_unset:?})]"),
         );
     }
@@ -75,6 +77,7 @@ const ADDED_METHODS: &[(&str, &str)] = &[
     ("members_server", "describe"),
     ("members_server", "logs"),
     ("members_server", "confirm_loss"),
+    ("members_server", "forget_volumes"),
     ("nodes_server", "list"),
     ("nodes_server", "plugins"),
     ("nodes_server", "diagnose_plugins"),

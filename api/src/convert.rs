@@ -61,6 +61,7 @@ pub fn spec(spec: &GroupSpec, revision: Revision) -> pb::Spec {
         updating_count,
         updating_duration_ms,
         skip_drain: spec.updating.skip_drain,
+        discard_data: spec.discards_data,
         revision: revision.0,
         absent_for_ms: spec.healing.absent_for.map(|it| it.0),
         start_stopped: spec.healing.start,
@@ -164,7 +165,8 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
     };
     let read =
         GroupSpec::new(id, allocation, Template { instance, flavor }, updating, healing).map_err(first)?;
-    Ok(GroupSpec { size_limits, majors: Majors { instance: instance_major, flavor: flavor_major }, ..read })
+    let majors = Majors { instance: instance_major, flavor: flavor_major };
+    Ok(GroupSpec { size_limits, majors, discards_data: spec.discard_data, ..read })
 }
 
 fn windows(spec: &pb::Spec) -> Result<Windows, Error> {
@@ -197,6 +199,7 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
     pb::Group {
         id: status.id.to_string(),
         protected: false,
+        volumes: Vec::new(),
         revision: status.revision.0,
         committed_at_ms: status.committed_at.0,
         committed_by: status.committed_by.clone(),
@@ -307,6 +310,7 @@ mod tests {
                     },
                     template: Template { instance: part("file"), flavor: part("vanilla") },
                     majors: Majors { instance: Some(1), flavor: None },
+                    discards_data: false,
                     updating: Updating {
                         gate,
                         skip_drain: true,

@@ -58,6 +58,7 @@ impl PlanFile {
             spec: planned.resolved.or(item.spec),
             stored_revision: planned.stored_revision,
             actions: planned.actions,
+            volumes: planned.volumes,
         });
         PlanFile {
             cluster: planned.cluster,
@@ -198,9 +199,9 @@ impl From<CommitRequest> for pb::ApplyObjectsRequest {
 impl From<pb::CommitPlanRequest> for pb::ApplyObjectsRequest {
     fn from(saved: pb::CommitPlanRequest) -> Self {
         let pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins } = saved;
-        let split = |KeptPlan { spec, stored_revision, actions }| {
+        let split = |KeptPlan { spec, stored_revision, actions, volumes }| {
             let group = spec.as_ref().map(|it| it.id.clone()).unwrap_or_default();
-            let planned = pb::Planned { group, stored_revision, actions, ..Default::default() };
+            let planned = pb::Planned { group, stored_revision, actions, volumes, ..Default::default() };
             (pb::CommitItem { spec, if_revision: Some(stored_revision) }, planned)
         };
         let (items, planned) = plans.into_iter().map(split).unzip();
@@ -231,7 +232,8 @@ mod tests {
         };
         let action =
             pb::PlannedAction { verb: "create".into(), slot: "0".into(), batch: 1, ..Default::default() };
-        let plan = KeptPlan { spec: Some(spec), stored_revision: 3, actions: vec![action] };
+        let plan =
+            KeptPlan { spec: Some(spec), stored_revision: 3, actions: vec![action], volumes: Vec::new() };
         PlanFile { cluster: "0123".into(), lineage: 1, plans: vec![plan], ..PlanFile::default() }
     }
 

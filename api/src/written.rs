@@ -90,6 +90,9 @@ pub fn written_spec(spec: pb::Spec) -> Value {
             "Updating": updating,
         },
     });
+    if spec.discard_data {
+        value["properties"]["Data"] = json!("Discard");
+    }
     // Programs that know no healing read what has none.
     if healing != json!({}) {
         value["properties"]["Healing"] = healing;

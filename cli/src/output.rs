@@ -206,6 +206,16 @@ pub(crate) fn span(seconds: i64) -> String {
     }
 }
 
+pub(crate) fn volume_json(it: &api::proto::Volume) -> Value {
+    json!({"instance": it.instance, "slot": Some(&it.slot).filter(|it| !it.is_empty()), "name": it.name, "users": it.users})
+}
+
+/// A volume with its users and its member.
+pub(crate) fn volume_text(group: &str, it: &api::proto::Volume) -> String {
+    let place = if it.slot.is_empty() { it.instance.clone() } else { format!("{group}/{}", it.slot) };
+    format!("{} on {place}", model::volumes::describe(&it.name, &it.users))
+}
+
 /// A condition of a group or a manager.
 pub(crate) fn condition_json(it: &api::proto::Condition) -> Value {
     json!({

@@ -77,6 +77,7 @@ pub(crate) fn group(id: &str, size: u32, version: &str) -> GroupSpec {
         updating: Updating::default(),
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

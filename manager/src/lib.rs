@@ -27,6 +27,7 @@ mod replica_thread;
 mod service;
 mod spec_template;
 mod task;
+mod volumes;
 mod world;
 
 use std::sync::Arc;
@@ -45,6 +46,7 @@ pub use observability::telemetry::Telemetry;
 pub use pki::https::{CertificateFiles, Https};
 pub use pki::keyfile;
 pub use raft::Profile;
+pub use spi::interface::VOLUMES;
 pub use spi::{
     Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error as PluginError, HealthCheck,
     Route,
@@ -52,6 +54,7 @@ pub use spi::{
 /// The name in 0.3.0.
 pub use world::InstanceEvent as Told;
 pub use world::{ChangeMethod, InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
+pub use world::{Volume, VolumeQuery, VolumeReport};
 
 use call_gate::CallGate;
 use cluster::dial::Secure;

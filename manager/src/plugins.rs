@@ -459,6 +459,16 @@ impl World for Plugins {
         snapshot.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
     }
 
+    async fn volumes(
+        &self,
+        group: &GroupId,
+        flavor: &Part,
+        instances: &[spi::volumes::VolumeQuery],
+    ) -> Result<Option<Vec<spi::volumes::VolumeReport>>, String> {
+        let reports = self.read_volumes(group, flavor, instances).await;
+        reports.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
+    }
+
     async fn query(&self, source: &model::Opaque) -> Result<Result<f64, String>, String> {
         let value = self.query_prometheus(source).await;
         let shown = |why: String| model::problem::excerpt(&self.redact(&why));

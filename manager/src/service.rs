@@ -34,6 +34,7 @@ mod spec_file;
 mod strays;
 mod terraform;
 mod variable;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -21,6 +21,7 @@ use model::{
     Description, GroupId, GroupSpec, InstanceId, InstanceRef, Opaque, Outcome, Part, PluginName, Problem,
     Revision,
 };
+pub use spi::volumes::{Volume, VolumeQuery, VolumeReport};
 pub use spi::{ChangeMethod, Verdict};
 
 use crate::call_gate::CallGate;
@@ -290,6 +291,16 @@ pub trait World: Send + Sync + 'static {
         _flavor: &Part,
         _members: &[Description],
     ) -> impl Future<Output = Result<Option<spi::workloads::Snapshot>, String>> + Send {
+        async { Ok(None) }
+    }
+
+    /// What these instances hold on their own disks. `None` if the flavor reports no volumes.
+    fn volumes(
+        &self,
+        _group: &GroupId,
+        _flavor: &Part,
+        _instances: &[VolumeQuery],
+    ) -> impl Future<Output = Result<Option<Vec<VolumeReport>>, String>> + Send {
         async { Ok(None) }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::access::secret::SecretName;
 use crate::access::{Authority, LoginRules, Newcomer, Role, Seat, Secret, TokenId};
 use crate::group::report::Report;
+use crate::group::volumes::{GroupVolumes, VolumeRef};
 use crate::ids::{
     ClusterId, GroupId, InstanceId, InstanceRef, IntentId, LogIndex, NodeId, PluginName, RequestId, Revision,
     Slot,
@@ -190,6 +191,15 @@ pub enum Change {
         version: GroupVersion,
         changes: Vec<Change>,
     },
+    /// Record what a group's flavors have reported about the volumes of its instances.
+    ReportVolumes(GroupVolumes),
+    /// A user gives up these volumes, so that they no longer keep their instances.
+    ForgetVolumes(Vec<VolumeRef>),
+    /// Make this change, with a user's consent to the loss of exactly these volumes.
+    AllowDataLoss {
+        volumes: Vec<VolumeRef>,
+        change: Box<Change>,
+    },
 }
 
 /// What a change that is computed from a group depends on. Unlike the revision, it also changes with a resize or a pause.
@@ -297,10 +307,18 @@ impl Verb {
 pub const LEVEL: u32 = 5;
 
 impl Change {
+    /// This change with the consent to the loss of these volumes, if there are any.
+    #[must_use]
+    pub fn losing(self, volumes: Vec<VolumeRef>) -> Self {
+        if volumes.is_empty() { self } else { Change::AllowDataLoss { volumes, change: Box::new(self) } }
+    }
+
     /// The lowest feature level that supports this change. A manager with a lower one would stop at such a log
     /// entry, so none is written while the cluster has such a manager.
     pub fn level(&self) -> u32 {
         match self {
+            Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
+            Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
@@ -482,6 +500,7 @@ impl Declaration {
 
     fn level(&self) -> u32 {
         match self.origin == Origin::default() {
+            _ if self.spec.level() == 5 => 5,
             _ if self.ignores_windows || self.allow_data_loss || !self.imports.is_empty() => 4,
             true => self.spec.level(),
             false => 3,

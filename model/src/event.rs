@@ -205,6 +205,10 @@ kinds! {
     InstanceDrained,
     /// A drained member was returned to service.
     InstanceActivated,
+    /// Healing took an unhealthy member out of its slot, and preserved the instance because it holds volumes.
+    InstancePreserved,
+    /// An instance that healing had preserved has recovered, and is a member again.
+    InstanceReturned,
     /// A change to the spec was applied to a running member, without replacing the member.
     InstanceUpdated,
     /// The automatic restart and replacement of unhealthy members was suspended, because too many members are

@@ -7,6 +7,22 @@
 pub enum Protection {
     /// The vote is on the disk before it is given.
     VoteSync,
+    /// An instance with volumes is destroyed only with a user's consent.
+    VolumeGuard,
+    /// A member that has served and has no report is presumed to hold data.
+    PresumedVolumes,
+    /// The flavor is asked about an instance's volumes immediately before the instance is destroyed.
+    VolumeCheck,
+    /// A flavor that does not answer that question keeps the instance.
+    VolumesUnknown,
+    /// A volume stays on record although a report leaves it out.
+    VolumeMemory,
+    /// A consent covers only the volumes that it names.
+    NamedConsent,
+    /// A consent ends when its instance is no longer due to be destroyed.
+    ConsentEnds,
+    /// An instance that was set aside becomes a member again when it recovers.
+    TakenBack,
     /// A new leader applies everything that was committed before it acts.
     Barrier,
     /// `State::apply` admits every intent by itself.
@@ -139,7 +155,7 @@ pub enum Protection {
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 27] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 35] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -167,6 +183,14 @@ pub const PROTECTIONS: [(&str, &[Protection]); 27] = [
     ("quorum-restored", &[Protection::QuorumRestored]),
     ("data-guard", &[Protection::DataGuard]),
     ("prune-waits", &[Protection::PruneWaits]),
+    ("volume-guard", &[Protection::VolumeGuard]),
+    ("presumed-volumes", &[Protection::PresumedVolumes]),
+    ("volume-check", &[Protection::VolumeCheck]),
+    ("volumes-unknown", &[Protection::VolumesUnknown]),
+    ("volume-memory", &[Protection::VolumeMemory]),
+    ("named-consent", &[Protection::NamedConsent]),
+    ("consent-ends", &[Protection::ConsentEnds]),
+    ("taken-back", &[Protection::TakenBack]),
 ];
 
 /// The failpoints that only the simulation with ground truth notices.

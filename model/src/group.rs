@@ -14,3 +14,4 @@ pub mod rollout;
 pub mod spec;
 pub mod status;
 pub mod took;
+pub mod volumes;

@@ -40,7 +40,7 @@ pub use group::rollout::Phase;
 pub use group::spec::{Allocation, GroupSpec, Spec, Template, Updating};
 pub use group::{
     bounds, fingerprint, forecast, intent, next, observed, plan, remediation, report, rollout, spec, status,
-    took,
+    took, volumes,
 };
 pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,

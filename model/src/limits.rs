@@ -222,3 +222,6 @@ pub const MAX_NOTE: usize = 1000;
 
 /// How many objects other than groups a cluster can have. A commit checks the relations of all of them.
 pub const MAX_OBJECTS: usize = 10_000;
+
+/// How long a member may stay drained with Docker or kubectl before its group reports that.
+pub const MAX_MAINTENANCE: Millis = Millis::seconds(24 * 3600);

@@ -47,6 +47,7 @@ mod switches;
 mod terraform;
 mod tombstones;
 mod trial;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -77,6 +78,7 @@ pub use records::{BackupKey, FormerSecret, Prune, StoredSecret, Variable};
 pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};
 pub use slot::{Incarnation, Member, Occupied, Verdict};
+pub use volumes::Danger;
 
 /// Everything the managers agree on.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -160,7 +162,7 @@ impl State {
         if !matches!(command.change, Change::Boot { .. }) {
             self.update_boots();
         }
-        if !matches!(command.change, Change::Report(_) | Change::ReportObject(_)) {
+        if !matches!(command.change, Change::Report(_) | Change::ReportObject(_) | Change::ReportVolumes(_)) {
             self.answers.keep(command.id, answer.clone());
         }
         Applied { answer, events: context.events }
@@ -208,6 +210,13 @@ impl State {
             Change::Boot { token, change } => self
                 .change_boot(token, change)
                 .map_or_else(|why| Answer::Refused(Refusal::Token(why)), |()| Answer::Done),
+            Change::ReportVolumes(news) => self.report_volumes(context, news),
+            Change::ForgetVolumes(volumes) => {
+                self.atomically(context, |it, context| it.forget_volumes(context, volumes))
+            }
+            Change::AllowDataLoss { volumes, change } => {
+                self.atomically(context, |it, context| it.allow_data_loss(context, volumes, change))
+            }
             Change::AddDataType { plugin } => self.add_data_type(plugin),
             Change::IfVersion { group, version, changes } => self.atomically(context, |it, context| {
                 it.check_version(group, *version)?;

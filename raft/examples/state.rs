@@ -62,6 +62,7 @@ fn spec() -> GroupSpec {
         updating: Updating::default(),
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

@@ -17,6 +17,7 @@ mod roster;
 mod spec;
 mod state;
 mod terraform;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -36,6 +36,7 @@ fn spec(names: &[u64], image: &str) -> GroupSpec {
         updating: Updating { healthy_deadline: Some(Millis::seconds(40)), ..Updating::default() },
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

@@ -115,6 +115,9 @@ pub(crate) enum GroupVerb {
         /// IDs of the strays to destroy [default: all strays that this cluster created]
         #[arg(value_name = "ID")]
         ids: Vec<String>,
+        /// Confirm that the strays' volumes may be destroyed
+        #[arg(long)]
+        allow_data_loss: bool,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
@@ -174,7 +177,7 @@ pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure>
         GroupVerb::Inspect { name } => inspect(&name, global).await,
         GroupVerb::Diff(args) => diff::run(args, global).await,
         GroupVerb::Scale { name, size, wait } => {
-            scale::group(&client(global).await?, &name, size, &wait, global).await
+            scale::group(&client(global).await?, &name, size, false, &wait, global).await
         }
         GroupVerb::Pause { name } => pause(&name, global).await,
         GroupVerb::Resume { name, wait } => then_wait(resume(&name, global), &name, &wait, global).await,
@@ -184,8 +187,8 @@ pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure>
         GroupVerb::Adopt { name, ids, wait } => {
             then_wait(strays::adopt(&name, ids, global), &name, &wait, global).await
         }
-        GroupVerb::DestroyStrays { name, ids, yes, wait } => {
-            then_wait(strays::destroy(&name, ids, yes, global), &name, &wait, global).await
+        GroupVerb::DestroyStrays { name, ids, allow_data_loss, yes, wait } => {
+            then_wait(strays::destroy(&name, ids, yes, allow_data_loss, global), &name, &wait, global).await
         }
         GroupVerb::Free { name, yes } => free(&name, yes, global).await,
         GroupVerb::Destroy { name, yes, wait } => destroy(&name, yes, &wait, global).await,

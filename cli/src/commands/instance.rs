@@ -20,7 +20,7 @@ use crate::files::Reading;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-use orders::{Members, confirm_loss, order};
+use orders::{Members, confirm_loss, forget_volumes, order, order_with_consent};
 
 #[derive(Subcommand)]
 pub(crate) enum InstanceVerb {
@@ -84,7 +84,13 @@ pub(crate) enum InstanceVerb {
     ///
     /// The replacement stays within the limits in the group's spec: Updating.MaxSurge (how many extra
     /// instances may exist) and Updating.MaxUnavailable (how many members may be unavailable).
-    Replace(Members),
+    Replace {
+        #[command(flatten)]
+        members: Members,
+        /// Confirm that the members' volumes may be destroyed
+        #[arg(long)]
+        allow_data_loss: bool,
+    },
     /// Restart a member, if its instance plugin supports restarts
     ///
     /// The restart waits while too many other members are unavailable. Updating.MaxUnavailable in the group's
@@ -130,6 +136,20 @@ pub(crate) enum InstanceVerb {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Give up a member's volumes, so that they no longer keep it from being destroyed
+    ///
+    /// Use this for a volume that you have deleted or no longer need; `infrakit describe GROUP` lists the names.
+    /// Nothing is deleted now. A volume that a workload still uses is recorded again.
+    ForgetVolume {
+        /// GROUP/SLOT, or an instance ID
+        member: String,
+        /// Volumes, such as volume/db
+        #[arg(required = true, value_name = "VOLUME")]
+        volumes: Vec<String>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Destroy group members, or destroy instances directly through a plugin
     ///
     /// To destroy group members, name the members and pass --keep-size or --shrink. The managers drain each
@@ -154,6 +174,9 @@ pub(crate) enum InstanceVerb {
         /// Destroy group members and reduce the group's size accordingly
         #[arg(long)]
         shrink: bool,
+        /// Confirm that the members' volumes may be destroyed; without --shrink, this implies --keep-size
+        #[arg(long)]
+        allow_data_loss: bool,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
@@ -190,10 +213,11 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             output::done(global.output, "valid")?;
             Ok(0)
         }
-        InstanceVerb::Replace(it) => {
-            order(
-                it,
+        InstanceVerb::Replace { members, allow_data_loss } => {
+            order_with_consent(
+                members,
                 Order::Replace,
+                allow_data_loss,
                 "will be replaced as soon as the group's disruption limits allow",
                 global,
             )
@@ -223,6 +247,9 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             order(it, Order::Drain, what, global).await
         }
         InstanceVerb::ConfirmLoss { member, yes, wait } => confirm_loss(member, yes, &wait, global).await,
+        InstanceVerb::ForgetVolume { member, volumes, yes } => {
+            forget_volumes(member, volumes, yes, global).await
+        }
         InstanceVerb::Activate(it) => {
             order(
                 it,
@@ -232,7 +259,9 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             )
             .await
         }
-        InstanceVerb::Destroy { plugin, ids, keep_size, shrink, yes, wait } if keep_size || shrink => {
+        InstanceVerb::Destroy { plugin, ids, keep_size, shrink, allow_data_loss, yes, wait }
+            if keep_size || shrink || allow_data_loss =>
+        {
             let members = Members { members: std::iter::once(plugin).chain(ids).collect(), wait };
             let what = members.members.join(", ");
             let then = if shrink {
@@ -242,7 +271,14 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             };
             confirm(yes, &format!("This destroys {what}"), &what).await?;
             let order_of = if shrink { Order::Shrink } else { Order::Destroy };
-            order(members, order_of, &format!("will be drained and destroyed{then}"), global).await
+            order_with_consent(
+                members,
+                order_of,
+                allow_data_loss,
+                &format!("will be drained and destroyed{then}"),
+                global,
+            )
+            .await
         }
         InstanceVerb::Destroy { plugin, ids, .. } if ids.is_empty() => {
             Err(Failure::usage(format!("cannot tell whether `{plugin}` is a plugin or a group member"))

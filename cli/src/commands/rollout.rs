@@ -75,6 +75,9 @@ pub(crate) enum RolloutVerb {
     Restart {
         #[command(flatten)]
         target: Target,
+        /// Confirm that members which hold volumes may be replaced
+        #[arg(long)]
+        allow_data_loss: bool,
         #[command(flatten)]
         wait: Wait,
     },
@@ -94,7 +97,7 @@ pub(crate) enum RolloutVerb {
         /// Do not wait for an update window (Updating.Windows)
         #[arg(long)]
         now: bool,
-        /// Confirm that resources which hold data may be replaced or removed
+        /// Confirm that members and resources which hold data may be replaced or removed
         #[arg(long)]
         allow_data_loss: bool,
         #[command(flatten)]
@@ -119,7 +122,7 @@ impl RolloutVerb {
             | Self::Resume { target, wait }
             | Self::Promote { target, wait, .. }
             | Self::Abort { target, wait, .. }
-            | Self::Restart { target, wait }
+            | Self::Restart { target, wait, .. }
             | Self::Undo { target, wait, .. } => Ok((target.name()?, wait.timeout()?)),
         }
     }
@@ -174,8 +177,8 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
             client.call(async |c| c.rollouts().abort(request.clone()).await).await?;
             done("rollout aborted; rolling back").await
         }
-        RolloutVerb::Restart { wait, .. } => {
-            let request = request(None);
+        RolloutVerb::Restart { allow_data_loss, wait, .. } => {
+            let request = pb::GroupRequest { allow_data_loss, ..request(None) };
             let reply = client.call(async |c| c.rollouts().restart(request.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }

@@ -11,6 +11,7 @@ mod outcomes;
 mod perform;
 mod review;
 mod side_work;
+mod volumes;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,6 +83,7 @@ pub(super) struct Reconciler<W> {
     /// The flavors and last descriptions of members that are missing from the listings.
     last_seen: BTreeMap<InstanceRef, (model::Part, model::Description)>,
     reviews: Reviews,
+    inspections: volumes::Inspections,
     comparing: BTreeSet<(Revision, Revision)>,
     /// Members whose flavor has brought them to this template, and has still to call them healthy.
     brought: BTreeMap<InstanceRef, Revision>,
@@ -129,6 +131,8 @@ enum Completion {
     Validated(model::Revision, Vec<Rejection>),
     /// The review of the group with this target template.
     Reviewed(Revision, Result<Option<spi::Review>, String>),
+    /// The flavors were asked for the members' volumes.
+    Inspected(Result<(), String>),
 }
 
 impl<W: World> Reconciler<W> {
@@ -162,6 +166,7 @@ impl<W: World> Reconciler<W> {
             interruptions: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             reviews: Reviews::default(),
+            inspections: Default::default(),
             comparing: BTreeSet::new(),
             brought: BTreeMap::new(),
             validated: (Revision(0), Timestamp(0)),
@@ -185,6 +190,7 @@ impl<W: World> Reconciler<W> {
             self.refresh(&published, &group, now);
             self.report_lost(&group);
             let next_review = self.review(&group, now);
+            let next_inspection = self.inspect_volumes(&group, now);
             if self.record_interruptions(&published.state, &group, now).await {
                 continue;
             }
@@ -197,8 +203,10 @@ impl<W: World> Reconciler<W> {
             let mut report =
                 plan.report(&self.id, (group.revision, group.target), self.shared.term, outcomes);
             report.facts.splice(0..0, remarks);
-            let (wake_at, waits) =
-                (plan.wake_at.into_iter().chain(next_review).min(), !plan.waits.is_empty());
+            let (wake_at, waits) = (
+                plan.wake_at.into_iter().chain(next_review).chain(next_inspection).min(),
+                !plan.waits.is_empty(),
+            );
             self.tell_observers(&group, &plan);
             let assessment = Assessment::new(group.clone(), self.observed.clone(), plan);
             self.shared.assessments.put(&self.id, published.state.owners.get(&self.id), assessment);
@@ -345,7 +353,7 @@ impl<W: World> Reconciler<W> {
         let flap_memory = group.spec.healing.flap_memory();
         let worth_keeping = |id: &InstanceRef, sample: &HealthSample| {
             group.occupied(id).map_or_else(
-                || made.contains(&id.id),
+                || made.contains(&id.id) || group.volumes.set_aside.contains_key(id),
                 |it| {
                     // An old member's is kept until it may be asked again.
                     let is_recent = || self.asked_at.get(id).is_some_and(|at| now.since(*at) < HEALTH_EVERY);

@@ -11,17 +11,21 @@ use raft::Published;
 use super::shared::{Assessments, Shared};
 use super::status::Progress;
 use super::traffic::Ingresses;
+use crate::volumes::Inspection;
+use crate::world::World;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the replica stops.
-pub(super) async fn finish_all<W>(shared: &Shared<W>) {
+pub(super) async fn finish_all<W: World>(shared: &Shared<W>) {
     let mut states = shared.replica.watch_declared();
     while states.wait_for(|it| !it.state.prunes.is_empty()).await.is_ok() {
         let published = shared.replica.published();
         let prunes = &published.state.prunes;
         for (id, prune) in prunes {
-            if obstacle(&published, &shared.assessments, *id, prune).is_some() {
+            if obstacle(&published, &shared.assessments, *id, prune).is_some()
+                || !refresh_volumes(shared, &published.state, prune).await
+            {
                 continue;
             }
             let (by, change) = (Actor("leader".into()), Change::FinishPrune { id: *id });
@@ -34,6 +38,26 @@ pub(super) async fn finish_all<W>(shared: &Shared<W>) {
         let keys: usize = prunes.values().map(|it| it.keys.len() + it.successors.len()).sum();
         tokio::time::sleep(CHECK_INTERVAL + Duration::from_millis(keys as u64)).await;
     }
+}
+
+/// Brings the record of the pruned groups' volumes up to date, because the end of the prune depends on it. False if a flavor has
+/// not answered.
+async fn refresh_volumes<W: World>(shared: &Shared<W>, state: &State, prune: &Prune) -> bool {
+    if state.prune_step(prune) != PruneStep::Delete {
+        return true;
+    }
+    let groups = prune.keys.iter().filter_map(|it| state.group(&it.as_group()?));
+    for group in groups.filter(|it| !it.volumes.reporting.is_empty() && !it.spec.discards_data) {
+        let assessment = shared.assessments.of(&group.spec.id);
+        let Some(assessment) = assessment.filter(|it| it.observed.awaited_listing.is_none()) else {
+            return false;
+        };
+        let inspection = Inspection::of_group(group, &assessment.observed);
+        if inspection.run(&*shared.world, &shared.lease, shared.clock.now()).await.is_err() {
+            return false;
+        }
+    }
+    true
 }
 
 /// Why a prune cannot end now.

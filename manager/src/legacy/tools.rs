@@ -331,6 +331,7 @@ impl spi::Groups for Cluster {
                 group: id.to_string(),
                 member: instance.to_string(),
                 order: pb::member_request::Order::Shrink.into(),
+                allow_data_loss: false,
             };
             ask!(self.members.order(asked)).map_err(told)?;
         }
@@ -343,7 +344,7 @@ impl spi::Groups for Cluster {
 
     async fn set_size(&self, id: &GroupId, size: u32) -> Result<(), Error> {
         let asked =
-            pb::ScaleRequest { request_id: request_id(), group: id.to_string(), size, if_revision: None };
+            pb::ScaleRequest { request_id: request_id(), group: id.to_string(), size, ..Default::default() };
         let has_names = |it: &Arc<GroupState>| it.spec.allocation.logical_ids().is_some();
         match ask!(self.groups.scale(asked)) {
             Ok(_) => Ok(()),

@@ -202,7 +202,8 @@ impl Plugins {
             message: error.message_from(&part.plugin),
             retryable: true,
         };
-        let skip_drain = reason == Reason::RollingUpdate && work.spec.updating.skip_drain;
+        let skip_drain =
+            reason == Reason::SetAside || reason == Reason::RollingUpdate && work.spec.updating.skip_drain;
         if !skip_drain {
             let (seen, is_listed) = self.for_drain(work, instance).await;
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
@@ -228,6 +229,9 @@ impl Plugins {
                 let why = error.message_from(&template.flavor.plugin);
                 let _ = work.notes.not_drained.set(why);
             }
+        }
+        if reason.preserves() {
+            return Outcome::Done(instance.clone());
         }
         let instances = match self.plugin(&template.instance.plugin, interface::INSTANCE).await {
             Ok(known) => known,

@@ -1,6 +1,7 @@
-//! Flavor calls about a whole group or a former member: reviews, credentials for users, and the cleanup after an instance.
+//! Flavor calls about a whole group or a former member: reviews, volumes, credentials for users, and the cleanup after an instance.
 
-use model::{Description, GroupSpec, Part};
+use model::{Description, GroupId, GroupSpec, Part};
+use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::{CredentialsRequest, Error, Finding, Flavors, Review, interface};
 
 use super::Plugins;
@@ -43,6 +44,27 @@ impl Plugins {
                 .for_each(|it| *it = Finding::bad(self.redact(&it.what), self.redact(&it.remedy)));
         }
         Ok(review)
+    }
+
+    pub(super) async fn read_volumes(
+        &self,
+        group: &GroupId,
+        part: &Part,
+        instances: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, Error> {
+        if super::no_flavor::is_none(part) {
+            return Ok(None);
+        }
+        let session = self.plugin(&part.plugin, interface::FLAVOR).await?;
+        if !session.hello.serves(interface::VOLUMES, part.plugin.subtype()) {
+            return Ok(None);
+        }
+        let flavor = self.flavor(&session, part, Purpose::reading(group.as_str(), &[])).await;
+        let mut reports = flavor.volumes(&self.properties(part)?, instances).await?;
+        for volume in reports.iter_mut().flatten().flat_map(|it| &mut it.volumes) {
+            volume.users.iter_mut().chain([&mut volume.name]).for_each(|it| *it = self.redact(it));
+        }
+        Ok(reports)
     }
 
     /// The result is not redacted: it is meant to contain keys.

@@ -6,6 +6,7 @@ pub(super) mod documents;
 pub(super) mod forecast;
 pub(super) mod groups;
 mod imports;
+mod losses;
 mod misnamed;
 mod objects;
 mod pipeline;

@@ -296,6 +296,9 @@ impl Service {
         let status = status(&group.spec.id, group, seen, self.clock.now());
         let mut shown = api::group(&status, &group.spec.template, slots);
         shown.apply_set.clone_from(&group.apply_set);
+        if !slots.is_empty() {
+            shown.volumes = super::volumes::listed(group);
+        }
         let (state, key) = (self.replica.published().state, ObjectKey::group(&group.spec.id));
         shown.protected = state.protected.contains(&key);
         shown.conditions.extend(super::conditions::pending_prune(&state, &key));

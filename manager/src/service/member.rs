@@ -4,11 +4,14 @@ use api::proto::members_server::Members;
 use api::{Code, Error, proto as pb};
 use model::command::{MemberOrder, Order};
 use model::plan::Wait;
+use model::problem::excerpt;
+use model::volumes::VolumeRef;
 use model::{Allocation, Change, GroupId, GroupState, InstanceRef, PluginName, Slot, State};
 use pb::member_request::Order as Asked;
 use tonic::{Request, Response};
 
 use super::answers::is_done;
+use super::volumes::Losses;
 use super::{Answered, Service, principal, role};
 
 #[tonic::async_trait]
@@ -37,6 +40,24 @@ impl Members for Service {
 
     async fn confirm_loss(&self, request: Request<pb::MemberRequest>) -> Answered<pb::Member> {
         self.give_order(Order::ConfirmLoss, request).await
+    }
+
+    async fn forget_volumes(&self, request: Request<pb::ForgetVolumesRequest>) -> Answered<pb::Member> {
+        let by = principal(&request);
+        let request = request.into_inner();
+        let id = api::request_id(&request.request_id)?;
+        let state = self.read().await?.state;
+        let (group, instance) = find(&state, "", &request.member)?;
+        let recorded = Vec::from_iter(state.groups[&group].volumes.on(&instance).map(|(name, _)| name));
+        let unknown = request.names.iter().find(|it| !recorded.contains(&it.as_str()));
+        if let Some(name) = unknown.filter(|_| is_done(&state, id).is_ok_and(|is_done| !is_done)) {
+            let what = format!("`{}` has no volume `{}` on record", instance.id, excerpt(name));
+            let remedy = format!("`infrakit describe {group}` lists the volumes; nothing was changed");
+            return Err(Error::new(Code::NotFound, what).remedy(remedy).into());
+        }
+        let volumes = request.names.into_iter().map(|name| VolumeRef { instance: instance.clone(), name });
+        self.propose(id, &by, Change::ForgetVolumes(volumes.collect())).await?;
+        Ok(Response::new(member(&state, &group, &instance)))
     }
 }
 
@@ -94,14 +115,25 @@ impl Service {
             )
             .into());
         }
-        let slot = state.group(&group).and_then(|it| it.roster.slot_of(&instance)).map(Slot::to_string);
-        let told = pb::Member {
-            group: group.to_string(),
-            slot: slot.unwrap_or_default(),
-            instance: instance.id.to_string(),
+        let consent = self.losses_by(order, &group, &instance).await.consent(request.allow_data_loss)?;
+        let reply = member(&state, &group, &instance);
+        self.propose(id, &by, Change::Member(MemberOrder { group, instance, order }).losing(consent)).await?;
+        Ok(Response::new(reply))
+    }
+
+    async fn losses_by(&self, order: Order, id: &GroupId, instance: &InstanceRef) -> Losses {
+        if !matches!(order, Order::Replace | Order::Destroy | Order::Shrink) {
+            return Losses::default();
+        }
+        let is_current = self.refresh_volumes([id.clone()]).await;
+        let Some(mut group) = self.replica.published().state.group(id).map(|it| GroupState::clone(it)) else {
+            return Losses::default();
         };
-        self.propose(id, &by, Change::Member(MemberOrder { group, instance, order })).await?;
-        Ok(Response::new(told))
+        // With a consent for unreported data, the operator can remove a member while its orchestrator is down.
+        if !is_current && group.occupied(instance).is_some_and(|it| it.health.is_settled()) {
+            group.presume_volumes_on(instance);
+        }
+        Losses::of(&group, group.destroyed_by(order, instance))
     }
 
     fn check_data_missing(&self, group: &GroupId, member: &InstanceRef) -> Result<(), Error> {
@@ -135,6 +167,11 @@ impl Service {
             .cause("the plugin does not implement Restart/0.1.0")
             .remedy("replace the member with `infrakit instance replace` instead; nothing was changed"))
     }
+}
+
+fn member(state: &State, group: &GroupId, instance: &InstanceRef) -> pb::Member {
+    let slot = state.group(group).and_then(|it| it.roster.slot_of(instance)).map(Slot::to_string);
+    pb::Member { group: group.to_string(), slot: slot.unwrap_or_default(), instance: instance.id.to_string() }
 }
 
 /// The flavor plugin of a member.

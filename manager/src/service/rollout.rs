@@ -12,6 +12,7 @@ use tonic::{Request, Response};
 use super::answers::{is_done, no_group};
 use super::changes::ChangeSet;
 use super::changes::documents::shown_spec;
+use super::volumes::Losses;
 use super::{Answered, Service, principal};
 
 #[tonic::async_trait]
@@ -45,20 +46,25 @@ impl Rollouts for Service {
         let (by, began) = (principal(&request), std::time::SystemTime::now());
         let request = request.into_inner();
         let (id, group) = (api::request_id(&request.request_id)?, request.group.as_str().into());
+        self.refresh_volumes([model::GroupId::clone(&group)]).await;
         let state = self.read().await?.state;
+        let mut losses = Losses::default();
         // What its plugins no longer accept would have no successor. A repeated request is not checked again.
         if let Some(known) = state.group(&group)
             && !is_done(&state, id)?
         {
             self.accept(&[&known.spec], true).await?;
+            losses = Losses::of(known, known.members().filter(|it| !known.care.mark(it).protected));
         }
         let change = Change::Object { key: ObjectKey::group(&group), verb: Verb::Rollout(Steer::Restart) };
-        let answer = self.propose(id, &by, change).await?;
+        let answer = self.propose(id, &by, change.losing(losses.consent(request.allow_data_loss)?)).await?;
         let Answer::Committed(list) = answer else {
             return Err(Error::new(Code::Internal, "unexpected response to a restart (a bug)").into());
         };
         let plans = list.iter().map(|_| "every member is replaced without changing the template".to_owned());
-        Ok(Response::new(self.commit_reply(&by, began, &list, plans)))
+        let mut reply = self.commit_reply(&by, began, &list, plans);
+        losses.warn_in(&mut reply);
+        Ok(Response::new(reply))
     }
 
     async fn undo(&self, request: Request<pb::UndoRequest>) -> Answered<pb::CommitReply> {

@@ -10,6 +10,7 @@ use super::answers::{is_done, no_group, refused};
 use super::changes::ChangeSet;
 use super::changes::forecast::summary;
 use super::changes::sizes::autoscaler_warning;
+use super::volumes::Losses;
 
 /// How often a scale is retried below feature level 3 when another commit came in between.
 const MAX_RETRIES: usize = 5;
@@ -21,26 +22,33 @@ impl Service {
         by: &Actor,
     ) -> Result<pb::CommitReply, Error> {
         let (id, began) = (api::request_id(&request.request_id)?, SystemTime::now());
+        self.refresh_volumes([request.group.as_str().into()]).await;
         let state = self.read().await?.state;
         if state.level < 3 {
             return self.scale_by_commit(request, by).await;
         }
         let spec = resized(&state, &request)?;
         let group = state.group(&spec.id).ok_or_else(|| no_group(&request.group))?;
+        let is_growth = spec.allocation.count() > group.desired();
+        let losses =
+            Losses::of(group, group.surplus_holders(&spec.allocation).into_iter().filter(|_| !is_growth));
         // A repeated request is not checked again.
         if !is_done(&state, id)? {
             group.refuse_size(request.size).map_or(Ok(()), |refusal| Err(refused(&refusal)))?;
+            losses.check(request.allow_data_loss)?;
             // Only the flavor sees the size. If it does not answer, it is asked again before it prepares an instance.
             let rejections = self.world.validate_flavor(&spec, &[]).await.into_iter().collect();
             Self::verdict_of_plugins(&[&spec], vec![rejections], true)?;
         }
         let if_revision = request.if_revision.map(Revision);
         let change = Change::Resize { group: spec.id.clone(), size: request.size, if_revision };
+        let change = change.losing(losses.references());
         let Answer::Committed(list) = self.propose(id, by, change).await? else {
             return Err(Error::new(Code::Internal, "unexpected response to a resize (a bug)"));
         };
         let mut reply = self.commit_reply(by, began, &list, [summary(Some(&group.spec), &spec, 0)]);
         reply.committed.iter_mut().for_each(|it| it.warnings.extend(autoscaler_warning(&state, &spec)));
+        losses.warn_in(&mut reply);
         Ok(reply)
     }
 

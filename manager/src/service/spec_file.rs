@@ -149,6 +149,9 @@ fn digest(pinned: &pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> String {
     if let Some(groups) = &plan.groups {
         facts.push(json!([groups.cluster, groups.lineage]).to_string());
         for planned in &groups.planned {
+            facts.extend(
+                planned.volumes.iter().map(|it| json!([planned.group, it.instance, it.name]).to_string()),
+            );
             let action =
                 |it: &pb::PlannedAction| json!([planned.group, it.verb, it.slot, it.instance]).to_string();
             facts

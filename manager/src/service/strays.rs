@@ -11,6 +11,7 @@ use model::{Actor, Change, GroupId, InstanceId, InstanceRef, Slot, State};
 
 use super::Service;
 use super::answers::{is_done, no_group, refused};
+use super::volumes::Losses;
 
 impl Service {
     pub(super) async fn settle_strays_now(
@@ -48,7 +49,10 @@ impl Service {
         strays.items.truncate(LARGEST_BATCH);
         let told = strays.items.iter().map(|it| stray(&it.instance.id, it.slot.as_ref())).collect();
         if !strays.items.is_empty() {
-            self.propose(id, by, Change::Strays(strays)).await?;
+            let destroyed =
+                strays.items.iter().filter(|_| fate == StrayFate::Destroyed).map(|it| &it.instance);
+            let consent = Losses::of(group, destroyed).consent(request.allow_data_loss)?;
+            self.propose(id, by, Change::Strays(strays).losing(consent)).await?;
         }
         Ok(pb::StraysReply { strays: told, left })
     }

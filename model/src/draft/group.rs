@@ -46,6 +46,7 @@ struct Body {
     majors: Majors,
     updating: Updating,
     healing: Healing,
+    discards_data: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -226,10 +227,10 @@ impl<'a> Reader<'a> {
     fn spec(
         &mut self,
         (id, place): (GroupId, Place),
-        Body { allocation, size_limits, template, majors, updating, healing }: Body,
+        Body { allocation, size_limits, template, majors, updating, healing, discards_data }: Body,
     ) -> Option<GroupSpec> {
         match GroupSpec::new(id, allocation, template, updating, healing) {
-            Ok(spec) => Some(GroupSpec { size_limits, majors, ..spec }),
+            Ok(spec) => Some(GroupSpec { size_limits, majors, discards_data, ..spec }),
             Err(errors) => {
                 for error in &errors {
                     self.refuse(place, "", error);
@@ -248,7 +249,8 @@ impl<'a> Reader<'a> {
 
     /// The properties of the group: all blocks are read, so that all problems are reported.
     fn body(&mut self, node: &'a Node, path: &str) -> Option<Body> {
-        let fields = self.fields(node, path, &["Allocation", "Instance", "Flavor", "Updating", "Healing"])?;
+        let fields =
+            self.fields(node, path, &["Allocation", "Instance", "Flavor", "Updating", "Healing", "Data"])?;
         let allocation = self
             .required(&fields, path, "Allocation")
             .and_then(|node| self.allocation(node, &join(path, "Allocation")));
@@ -267,11 +269,23 @@ impl<'a> Reader<'a> {
             None => Some(Healing::default()),
             Some(node) => self.healing(node, &join(path, "Healing")),
         };
+        let discards_data = match fields.get("Data") {
+            None => Some(false),
+            Some(node) => self.one_of(node, &join(path, "Data"), &["Keep", "Discard"]).map(|at| at == 1),
+        };
         let ((instance, instance_major), (flavor, flavor_major)) = (instance?, flavor?);
         let template = Template { instance, flavor };
         let majors = Majors { instance: instance_major, flavor: flavor_major };
         let (allocation, size_limits) = allocation?;
-        Some(Body { allocation, size_limits, template, majors, updating: updating?, healing: healing? })
+        Some(Body {
+            allocation,
+            size_limits,
+            template,
+            majors,
+            updating: updating?,
+            healing: healing?,
+            discards_data: discards_data?,
+        })
     }
 
     fn allocation(&mut self, node: &'a Node, path: &str) -> Option<(Allocation, SizeLimits)> {

@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Which of these words it is, in any case.
-    fn one_of(&mut self, node: &'a Node, path: &str, words: &[&str]) -> Option<usize> {
+    pub(super) fn one_of(&mut self, node: &'a Node, path: &str, words: &[&str]) -> Option<usize> {
         let quoted = || words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
         let Value::String(text) = &node.value else {
             self.mistyped(node, path, &format!("one of {}", quoted()));

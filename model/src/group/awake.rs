@@ -69,6 +69,10 @@ fn noted<'a>(group: &'a GroupState, observed: Option<&'a Observed>) -> Vec<&'a S
     let mut noted: Vec<&Slot> = group.care.marks.keys().filter_map(|it| roster.slot_of(it)).collect();
     noted.extend(group.rollout.failed.iter().map(|(slot, _)| slot));
     noted.extend(roster.unwanted());
+    // Rollouts and scale-in pass over members with volumes, so those members must not fill the line.
+    if roster.other_than(group.target) > 0 || roster.present() > group.desired() {
+        noted.extend(group.volumes.instances().filter_map(|it| roster.slot_of(it)));
+    }
     if group.observes_new_members() {
         noted.extend(roster.with_template(group.target).map(|(slot, _)| slot));
     }

@@ -76,6 +76,10 @@ pub enum Reason {
     RollingUpdate,
     /// It is of no use, or an operator wants another in its place. Since feature level 2.
     Remediation,
+    /// It is unhealthy and holds volumes, so it only leaves its slot, without any plugin call. Since feature level 5.
+    SetAside,
+    /// The same for a member of a quorum, which is drained first. Since feature level 5.
+    Evict,
 }
 
 /// The result of an attempt. A timeout is `Unsure`, never "not created".
@@ -129,9 +133,19 @@ impl Reason {
     /// Whether another is to take the place of the one that goes.
     pub fn replaces(self) -> bool {
         match self {
-            Reason::RollingUpdate | Reason::Remediation => true,
+            Reason::RollingUpdate | Reason::Remediation | Reason::SetAside | Reason::Evict => true,
             Reason::Terminate => false,
         }
+    }
+
+    /// Whether the instance is preserved instead of destroyed.
+    pub fn preserves(self) -> bool {
+        matches!(self, Reason::SetAside | Reason::Evict)
+    }
+
+    /// Whether the intent belongs to healing, and counts toward its limits.
+    pub fn is_remedy(self) -> bool {
+        self == Reason::Remediation || self.preserves()
     }
 
     /// The text on the wire. The protocol has two reasons: `terminate` lets a plugin delete the instance's disks, and

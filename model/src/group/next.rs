@@ -76,9 +76,14 @@ impl Next<'_> {
                 if let Some(cause) = waits.iter().find(stops_replacements) {
                     return self.after(cause);
                 }
+                let is_in_maintenance = |it: &Wait| matches!(it, Wait::Maintenance { instance: drained, .. } if drained == instance);
+                if waits.iter().any(is_in_maintenance) {
+                    return None;
+                }
                 // During a rollout, GROUP/SLOT would name the old member, which still serves.
                 format!("instance replace {instance}")
             }
+            Wait::Volumes { .. } => format!("describe {group}"),
             Wait::Protected { instance } => format!("instance unprotect {instance}"),
             Wait::Drained { slot, .. } => format!("instance activate {group}/{slot}"),
             _ => return None,

@@ -112,6 +112,8 @@ pub struct Observed {
     pub held: BTreeMap<InstanceRef, crate::ObjectKey>,
     /// Why the plugins do not accept the spec; empty when they do, or were not asked.
     pub unaccepted: String,
+    /// Why the flavor's latest report of volumes has failed. Empty if it has succeeded.
+    pub volume_trouble: String,
     /// The object whose resource the spec needs before its plugins can validate it.
     pub awaited_resource: Option<crate::ObjectKey>,
     /// Since when this manager leads: calls of earlier leaders began before.

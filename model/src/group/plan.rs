@@ -19,6 +19,7 @@ mod settle;
 mod steps;
 mod taken;
 mod trial;
+mod volumes;
 mod waiting;
 
 use planner::Planner;
@@ -33,7 +34,7 @@ pub use anomaly::Anomaly;
 pub use evidence::see;
 pub use operator::{NoStray, Unasked, is_own_stray, operators_word, word_on_strays};
 pub use steps::{Action, Plan};
-pub use waiting::Wait;
+pub use waiting::{VolumeHold, Wait};
 
 /// The next steps for a group, in order. An empty plan means that the group is as desired.
 ///
@@ -87,6 +88,7 @@ impl Planner<'_> {
     /// Adopts, scales, rolls out and heals, in this order.
     fn manage(&mut self) {
         self.adopt_instances();
+        self.watch_set_aside();
         let unnamed = match &self.group.spec.allocation {
             Allocation::Size(size) => {
                 self.converge_size(*size as usize);
@@ -112,6 +114,7 @@ impl Planner<'_> {
             self.stop_for_failures();
         }
         self.postpone_blind_destroys();
+        self.report_maintenance();
         if !unnamed.is_empty() {
             // Their health decides how many of them may go, so the patrol checks them too.
             self.running.extend(unnamed);

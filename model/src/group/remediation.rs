@@ -43,6 +43,8 @@ pub struct Mark {
     pub updated: Option<InPlace>,
     /// Its drain for a restart has begun. Whatever becomes of the restart, it gets work again afterwards. Since feature level 4.
     pub needs_activation: bool,
+    /// Since when a user keeps it drained with the orchestrator's own tools. Since feature level 5.
+    pub maintenance: Option<Timestamp>,
 }
 
 /// A member that gets another template without another instance in its place.
@@ -62,7 +64,7 @@ impl Mark {
 
     /// Whether nothing is done about its health.
     pub fn is_left_alone(&self) -> bool {
-        self.ignored || self.drained.is_some()
+        self.ignored || self.drained.is_some() || self.maintenance.is_some()
     }
 
     /// Whether its flavor has still to bring it to its template.

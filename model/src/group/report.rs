@@ -45,6 +45,8 @@ pub enum Fact {
     Drained { instance: InstanceRef },
     /// An operator asked for it, and its flavor gives it work again.
     Activated { instance: InstanceRef },
+    /// An instance that healing has set aside is healthy again. Since feature level 5.
+    Returned { instance: InstanceRef },
     /// Its flavor is about to bring it to the target's template while it runs.
     Updating { slot: Slot, instance: InstanceRef },
     /// Its flavor has brought it to this template.
@@ -191,6 +193,7 @@ impl Report {
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         let fact = |fact: &Fact| match fact {
+            Fact::Returned { .. } => 5,
             Fact::DrainingForRestart { .. }
             | Fact::Abandoned { .. }
             | Fact::Rollout { finding: Finding::CreationsFailed { .. }, .. } => 4,
@@ -222,6 +225,7 @@ impl Report {
             {
                 3
             }
+            Claim::Destroy { reason, .. } if reason.preserves() => 5,
             Claim::Replace { .. } | Claim::Destroy { reason: Reason::Remediation, .. } => 2,
             Claim::Provision { .. } | Claim::Destroy { .. } | Claim::Label { .. } => 0,
         };

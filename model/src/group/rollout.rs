@@ -316,7 +316,9 @@ impl fmt::Display for Cause {
             Cause::Failures(failed) => write!(f, "{failed} new members failed"),
             Cause::NoProgress => f.write_str("no new member became ready within its ProgressDeadline"),
             Cause::Operator(by) => write!(f, "requested by {by}"),
-            Cause::MembersStay => f.write_str("the remaining members are protected or run managers"),
+            Cause::MembersStay => {
+                f.write_str("the remaining members are protected, hold data or run managers")
+            }
         }
     }
 }

@@ -35,6 +35,7 @@ impl Spec {
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         match self {
+            Spec::Group(group) if group.discards_data => 5,
             Spec::Group(group) if group.size_limits != SizeLimits::default() => 3,
             Spec::Group(group) => {
                 let is_new = group.healing != Healing::default()
@@ -152,6 +153,8 @@ pub struct GroupSpec {
     pub majors: Majors,
     pub updating: Updating,
     pub healing: Healing,
+    /// `Data: Discard`: members are destroyed whatever volumes they hold. Since feature level 5.
+    pub discards_data: bool,
 }
 
 impl GroupSpec {

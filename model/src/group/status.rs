@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::group::awake::Awake;
 use crate::group::observed::{Backoff, Observed};
-use crate::group::plan::{Anomaly, Plan, Wait, is_own_stray};
+use crate::group::plan::{Anomaly, Plan, VolumeHold, Wait, is_own_stray};
 use crate::group::rollout::{Cause, Phase};
 use crate::ids::{GroupId, InstanceId, Revision};
 use crate::limits::{STALLED_AFTER, STALLED_ATTEMPTS};
@@ -148,8 +148,8 @@ pub enum ConditionType {
     /// The group is not making progress: an operation keeps failing, a plugin stays unreachable, or an
     /// operator must act. Run `infrakit why` to see the cause.
     Stalled,
-    /// Unhealthy members are not being restarted or replaced automatically. Either too many members are
-    /// unhealthy, or the same member was replaced too often. Look for the underlying cause.
+    /// Healing cannot finish by itself: too many members are unhealthy, the same member was replaced too often, an
+    /// unhealthy machine holds volumes, or a member has been in maintenance for more than a day.
     Degraded,
 }
 
@@ -358,7 +358,12 @@ fn conditions(
         reason: Reason::Anomaly(anomaly.clone()),
         since: None,
     }));
-    let given_up = |wait: &&Wait| matches!(wait, Wait::Breaker { .. } | Wait::Remedies { .. });
+    let given_up = |wait: &&Wait| match wait {
+        Wait::Breaker { .. } | Wait::Remedies { .. } => true,
+        Wait::Volumes { hold, .. } => *hold != VolumeHold::Due,
+        Wait::Maintenance { is_overdue, .. } => *is_overdue,
+        _ => false,
+    };
     if let Some(wait) = seen.and_then(|(_, plan)| plan.waits.iter().find(given_up)) {
         let (kind, reason) = (ConditionType::Degraded, Reason::Waiting(wait.clone()));
         all.push(Condition { kind, status: Some(true), reason, since });
@@ -388,9 +393,11 @@ fn stalled(
         | Wait::ResourceMissing { .. }
         | Wait::NewerThanBackup { .. }
         | Wait::HoldsData { .. }
+        | Wait::Volumes { hold: VolumeHold::Due, .. }
         | Wait::ExclusiveAttachment
         | Wait::Operator { .. }
         | Wait::Validation { was_accepted: true, .. } => Some((wait.clone(), None)),
+        Wait::VolumeReport { message, .. } if !message.is_empty() => Some((wait.clone(), None)),
         Wait::Rollout { cause: Some(Cause::Failures(_) | Cause::NoProgress), .. } => {
             Some((wait.clone(), Some(group.rollout.since)))
         }

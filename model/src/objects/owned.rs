@@ -68,6 +68,7 @@ pub fn group(id: GroupId, size: u32, plugin: &PluginName, properties: Opaque, ex
         healing: Healing { replace: Some(false), ..Healing::default() },
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
     }
 }
 

@@ -12,6 +12,7 @@
 //! * The machine of a manager is destroyed only after the manager's removal from the Raft membership is committed.
 //! * A member with data is destroyed only with an operator's confirmation. While a resource with data is missing, no member
 //!   that uses it is created or replaced.
+//! * An instance with volumes is destroyed only with a consent that names them. It gets a successor only while it is not ready.
 //! * Open intents, the cluster's instances and the creation rate stay within the bounds in `limits.rs`.
 //!
 //! The planner applies the same limits beforehand, so that it reports a wait reason instead of being denied.
@@ -164,7 +165,10 @@ impl GroupState {
             return Err(Denial::NotThere);
         };
         let is_outdated = held.template != self.target;
-        if self.care.mark(&held.instance).protected || self.keeps_data_on(&held.instance, bounds) {
+        if self.care.mark(&held.instance).protected
+            || self.keeps_data_on(&held.instance, bounds)
+            || self.volumes_forbid(&held.instance, Reason::SetAside)
+        {
             return Err(Denial::Protected);
         }
         // It could not be destroyed afterwards, and both would stay. Where another manager comes, this one leaves.
@@ -233,6 +237,9 @@ impl GroupState {
         if bounds.hosts.has(&of_template) {
             return Err(Denial::HostsManager);
         }
+        if self.volumes_forbid(&of_template, reason) || reason.preserves() && slot.is_none() {
+            return Err(Denial::Protected);
+        }
         let instance = match slot {
             Some(slot) => {
                 let member = self.roster.get(slot).ok_or(Denial::NotThere)?;
@@ -267,7 +274,7 @@ impl GroupState {
                 if bounds.level >= 2 && costs && self.serving() <= least && guarded {
                     return Err(Denial::NotReady);
                 }
-                if reason == Reason::Remediation && holds && !taken_over {
+                if reason.is_remedy() && holds && !taken_over {
                     let counts = self.is_remedy(context, slot, &held, bounds)?;
                     if counts {
                         self.care.count_remedy(slot, context.at);

@@ -41,8 +41,7 @@ impl GroupState {
         if !self.holds_data {
             return 0;
         }
-        let hash = spec.template.fingerprint();
-        let target = self.templates.iter().rev().find(|(_, it)| it.hash == hash).map(|(at, _)| *at);
+        let target = self.target_for(spec);
         let names = spec.allocation.logical_ids().map(BTreeSet::from_iter);
         let (mut all, mut kept) = (0, 0);
         for (slot, member) in self.roster.taken(None) {
@@ -77,7 +76,13 @@ impl State {
         groups
             .filter(|(id, _)| self.group(id).is_some_and(|it| it.has_data()))
             .map(|(_, name)| name.to_owned())
+            .chain(self.volumes_of(key))
             .collect()
+    }
+
+    /// The part of [`State::data_of`] that is on the members' own disks.
+    pub(super) fn volumes_of(&self, key: &ObjectKey) -> impl Iterator<Item = String> + use<'_> {
+        key.as_group().and_then(|it| self.group(&it)).into_iter().flat_map(|it| it.volumes_lost_by_deletion())
     }
 
     /// Whether instances of this type hold data. What a spec says overrides the plugin's declaration.

@@ -36,6 +36,7 @@ impl State {
             keys: keys.iter().filter(|it| !autoscalers.contains(it)).cloned().collect(),
             successors: Default::default(),
             allows_data_loss: true,
+            volumes: Default::default(),
         };
         self.prunes.insert(context.log.index, rest);
         Ok(Answer::Done)

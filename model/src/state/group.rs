@@ -14,6 +14,7 @@ use crate::group::remediation::Care;
 use crate::group::rollout::{Cause, Phase, Rollout};
 use crate::group::spec::{Allocation, Disruption, GroupSpec, Template, Windows};
 use crate::group::took::Took;
+use crate::group::volumes::Volumes;
 use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::limits::{HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS};
 use crate::state::{Member, Occupied, Roster, Verdict};
@@ -90,6 +91,8 @@ pub struct GroupState {
     /// New members get higher generations. Plugins derive names from the group, the slot and the generation, and the members of a
     /// renamed group keep theirs. Since feature level 4.
     pub reserved_generations: Generation,
+    /// The data on the instances' own disks. Since feature level 5.
+    pub volumes: Volumes,
 }
 
 /// A spec that was accepted.
@@ -254,6 +257,7 @@ impl GroupState {
                 allows_data_loss: false,
                 inherited: OrdSet::new(),
                 reserved_generations: Generation(0),
+                volumes: Volumes::default(),
             },
             Some(before) => GroupState {
                 spec: spec.clone(),
@@ -318,7 +322,14 @@ impl GroupState {
         }
         group.roll_out_unproven_target(context);
         group.forget_templates();
+        group.end_spent_consents();
         group
+    }
+
+    /// The stored template that would be the target after `spec` is committed. None if the spec brings a new one.
+    pub(super) fn target_for(&self, spec: &GroupSpec) -> Option<Revision> {
+        let hash = spec.template.fingerprint();
+        self.templates.iter().rev().find(|(_, it)| it.hash == hash).map(|(at, _)| *at)
     }
 
     /// The revision that a rollback would declare again. A rollout that succeeded below feature level 2 did not record it.
@@ -537,12 +548,14 @@ impl GroupState {
         }
         let mut needed = OrdSet::unit(self.target);
         needed.extend(self.roster.templates().chain(self.rollout.stable_template));
+        needed.extend(self.volumes.set_aside.values().map(|it| it.template));
         for intent in self.intents.values() {
             needed.insert(intent.task.template());
         }
         let dropped: Vec<_> = self.templates.keys().filter(|at| !needed.contains(*at)).copied().collect();
         for at in dropped {
             self.templates.remove(&at);
+            self.volumes.reporting.remove(&at);
         }
     }
 }

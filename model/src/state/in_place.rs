@@ -15,12 +15,16 @@ impl GroupState {
     /// Whether nothing but the flavor's own properties tells this template from the target's: only then may its flavor
     /// bring one to the other.
     pub fn differs_by_flavor(&self, template: Revision) -> bool {
+        self.differs_by_flavor_from(template, &self.template().template)
+    }
+
+    /// The same for another template than the target.
+    pub fn differs_by_flavor_from(&self, template: Revision, new: &crate::Template) -> bool {
         // What was made of nobody knows what is like nothing.
         if template == Revision(0) {
             return false;
         }
         let Some(old) = self.templates.get(&template).map(|it| &it.template) else { return false };
-        let new = &self.template().template;
         old.instance == new.instance && old.flavor.plugin == new.flavor.plugin && old.flavor != new.flavor
     }
 

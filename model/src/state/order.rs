@@ -57,8 +57,12 @@ impl State {
                     instance: instance.id.clone(),
                 });
             }
+            if let Err(refusal) = group.check_keeps_volumes([instance]) {
+                return Answer::Refused(refusal);
+            }
             let group = Arc::make_mut(group);
             group.care.preserved.remove(instance);
+            group.volumes.set_aside.remove(instance);
             group.given_up.insert(instance.clone(), context.at);
             let what = format!("{instance} is no longer preserved and will be destroyed");
             context.emit(Some(id), Kind::MemberOrdered, Sentence::about(what, None, Some(&instance.id)));
@@ -77,6 +81,9 @@ impl State {
         }
         if ends && is_kept {
             return Answer::Refused(Refusal::Stays { group: id.clone(), instance: instance.id.clone() });
+        }
+        if let Err(refusal) = group.check_keeps_volumes(group.destroyed_by(it.order, instance)) {
+            return Answer::Refused(refusal);
         }
         let is_spared = group.care.mark(instance).drained.is_some() || group.can_spare(instance);
         if it.order == Order::Drain && !is_spared {
@@ -141,6 +148,7 @@ impl State {
                 group.forget_marks();
             }
         }
+        group.end_spent_consents();
         if group.roster.slot_of(instance).is_none() || group.care.mark(instance) != before {
             let what = format!("{instance} in slot {slot}: {}", it.order.describe());
             let what = Sentence::about(what, Some(&slot), Some(&instance.id));
@@ -159,7 +167,8 @@ impl State {
     /// Whether no autoscaler may remove this member: it is protected, holds data, or hosts a manager. The managers of a group that makes them
     /// leave the cluster first.
     pub fn keeps(&self, id: &GroupId, instance: &InstanceRef) -> bool {
-        self.protects(id, instance) || self.group(id).is_some_and(|it| it.has_data_on(instance))
+        let has_data = |it: &Arc<GroupState>| it.has_data_on(instance) || it.keeps_volumes_on(instance);
+        self.protects(id, instance) || self.group(id).is_some_and(has_data)
     }
 
     fn protects(&self, id: &GroupId, instance: &InstanceRef) -> bool {
@@ -210,6 +219,16 @@ impl Order {
 }
 
 impl GroupState {
+    /// The instances that an order for this instance destroys.
+    pub fn destroyed_by<'a>(&'a self, order: Order, instance: &'a InstanceRef) -> Vec<&'a InstanceRef> {
+        let slot = self.roster.slot_of(instance).and_then(|it| self.roster.get(it));
+        match (order, slot) {
+            (Order::Shrink, Some(slot)) => slot.instances().map(|it| &it.instance).collect(),
+            (Order::Replace | Order::Destroy | Order::Interrupt, _) => vec![instance],
+            _ => Vec::new(),
+        }
+    }
+
     /// Frees the slot of an interrupted member, so that its replacement is created while it drains. A member that cannot coexist
     /// with its replacement, or whose manager must first leave the cluster, is destroyed in its slot instead.
     fn interrupt(&mut self, context: &Context<'_>, slot: &Slot, instance: &InstanceRef) {
@@ -275,6 +294,7 @@ impl GroupState {
         };
         if self.care.mark(&holder).asked == Some(Asked::Replace) {
             self.care.update(&holder, |it| it.asked = None);
+            self.end_spent_consents();
             let what = format!("{holder} was not replaced, because its replacement did not become ready");
             context.emit(Some(id), Kind::MemberOrdered, Sentence::about(what, slot, Some(&holder.id)));
         }

@@ -96,6 +96,7 @@ impl State {
             keys: waiting.into_iter().cloned().collect(),
             successors: applied.iter().filter_map(|it| Some((it.clone(), self.declared(it)?.0))).collect(),
             allows_data_loss: request.allow_data_loss,
+            volumes: keys.iter().flat_map(|it| self.volumes_of(it)).collect(),
         };
         let what =
             format!("{}: to be pruned from `{apply_set}` when the applied specs are ready", names(&prune));
@@ -156,6 +157,7 @@ impl State {
             PruneStep::Delete => {
                 let keys = self.left_to_prune(&prune);
                 self.check_prunable(context, &keys, prune.allows_data_loss)?;
+                self.check_named_volumes(&prune, &keys)?;
                 self.delete_objects(context, &keys, false)
             }
         }
@@ -172,6 +174,18 @@ impl State {
                 Kind::PruneCancelled,
                 format!("{}: not pruned, because it was applied again", key.path()),
             );
+        }
+    }
+
+    /// Workloads may have created volumes while the prune waited. An explicit deletion covers those too.
+    fn check_named_volumes(&self, prune: &Prune, keys: &[ObjectKey]) -> Result<(), Refusal> {
+        if prune.apply_set.is_empty() || is_left_out(Protection::NamedConsent) {
+            return Ok(());
+        }
+        match keys.iter().flat_map(|it| self.volumes_of(it)).find(|it| !prune.volumes.contains(it)) {
+            Some(volume) => Err(ObjectRefusal::DataLoss
+                .because(format!("the prune destroys {}, which its plan did not name", excerpt(&volume)))),
+            None => Ok(()),
         }
     }
 

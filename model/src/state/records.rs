@@ -52,6 +52,8 @@ pub struct Prune {
     /// What was applied together with the prune, each with its revision then.
     pub successors: OrdMap<ObjectKey, Revision>,
     pub allows_data_loss: bool,
+    /// The volumes that this consent covers. Since feature level 5.
+    pub volumes: OrdSet<String>,
 }
 
 impl StoredSecret {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::State;
-use super::group::{Lifecycle, Paused};
+use super::group::{GroupState, Lifecycle, Paused};
 use crate::command::{Actor, Manager};
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, LogIndex, NodeId};
@@ -38,6 +38,11 @@ impl State {
                 if let Some(group) = state.groups.get_mut(id).map(Arc::make_mut) {
                     (group.is_restored, group.allows_data_loss) =
                         (!is_left_out(Protection::RestoreHold), false);
+                    // Workloads have run since the backup.
+                    group.volumes.expendable.clear();
+                    for member in Vec::from_iter(group.members().cloned()) {
+                        group.presume_volumes_on(&member);
+                    }
                 }
             }
             for key in self.objects.keys() {
@@ -57,7 +62,8 @@ impl State {
     fn pause_deletions_of_data(&mut self) {
         let paused = Paused { since: self.time, by: Actor("the recovery, because it deletes data".into()) };
         let mut ids = Vec::new();
-        for (id, group) in self.groups.iter().filter(|(_, it)| it.holds_data && it.members().next().is_some())
+        let has_data = |it: &GroupState| it.holds_data || it.volumes.instances().next().is_some();
+        for (id, group) in self.groups.iter().filter(|(_, it)| has_data(it) && it.members().next().is_some())
         {
             let owner = self.owners.get(id).and_then(|it| self.objects.get_mut(it));
             if group.lifecycle == Lifecycle::Destroying || owner.as_ref().is_some_and(|it| it.deleting) {

@@ -15,7 +15,7 @@ use crate::command::Verb;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::bounds::Bounds;
-use crate::group::intent::{Intent, Outcome, Reason, Task};
+use crate::group::intent::{Intent, Outcome, Task};
 use crate::group::remediation::Asked;
 use crate::group::report::{Adoption, Fact, Report};
 use crate::group::took::Took;
@@ -74,6 +74,7 @@ impl State {
         group.forget_templates();
         group.forget_marks();
         group.allows_data_loss = group.allows_data_loss && group.data_lost_by(&group.spec) > 0;
+        group.end_spent_consents();
         group.after_breaker(context, &id, was_tripped.map(|it| it.is_some()));
         if group.revision != before {
             self.revisions.insert(report.key.clone(), group.revision);
@@ -146,6 +147,7 @@ impl GroupState {
             Fact::DrainingForRestart { instance } => self.draining_for_restart(instance),
             Fact::Drained { instance } => self.drained(context, id, instance),
             Fact::Activated { instance } => self.activated(context, id, instance),
+            Fact::Returned { instance } => self.take_back(context, instance),
             Fact::Updating { slot, instance } => {
                 if current {
                     self.begin_update(context, slot, instance);
@@ -240,8 +242,9 @@ impl GroupState {
             }
         }
         // A drain can take many refused calls. Counting each would block the slot's healing for an hour.
-        if let (Task::Destroy { slot: Some(slot), reason: Reason::Remediation, .. }, Err(_), 4..) =
+        if let (Task::Destroy { slot: Some(slot), reason, .. }, Err(_), 4..) =
             (&open.task, done, context.level)
+            && reason.is_remedy()
         {
             self.care.uncount_remedy(slot, open.since);
         }
@@ -257,8 +260,10 @@ impl GroupState {
         match open.task {
             Task::Provision { .. } => self.close_provision(context, id, &open, done, held),
             Task::Destroy { instance, slot, reason, .. } => match done {
+                Ok(_) if reason.preserves() => self.set_aside(context, &instance, reason),
                 Ok(_) => {
                     context.emit(Some(id), Kind::InstanceDestroyed, of_slot(&instance, slot.as_ref()));
+                    self.volumes.forget(&instance);
                     self.given_up.remove(&instance);
                     self.vacate(context, slot.as_ref(), &instance);
                     self.inherited.remove(&instance);
@@ -323,6 +328,7 @@ impl GroupState {
                 // Whoever had this id before is another.
                 self.given_up.remove(&instance);
                 self.care.preserved.remove(&instance);
+                self.volumes.forget(&instance);
                 self.destroyed.remove(&instance);
                 self.destroyed.remove(&InstanceRef::of_any_plugin(&instance.id));
                 let made = Occupied {
@@ -353,8 +359,13 @@ impl GroupState {
     pub(super) fn lose(&mut self, context: &mut Context<'_>, id: &GroupId, slot: &Slot, lost: &InstanceRef) {
         if let Some(lost) = self.in_slot(slot, lost).filter(|it| it.terminating.is_none()) {
             self.changed = context.log.index;
-            context.emit(Some(id), Kind::InstanceLost, of_slot(&lost.instance, Some(slot)));
+            let mut what = of_slot(&lost.instance, Some(slot));
             self.vacate(context, Some(slot), &lost.instance);
+            if self.volumes.exist_on(&lost.instance) {
+                what = what.because(&format!("it held {}", self.volumes.describe(&lost.instance)));
+                self.forget_lost_holders();
+            }
+            context.emit(Some(id), Kind::InstanceLost, what);
             self.inherited.remove(&lost.instance);
             self.remember_vacated(context, slot, &lost.instance);
         }
@@ -376,6 +387,7 @@ impl GroupState {
                 self.care.update(&healthy.instance, |it| it.asked = None);
             }
             if context.level >= 2 && healthy.health == Verdict::Booting {
+                self.presume_volumes_on(&healthy.instance);
                 Took::learn(&mut self.took.booting, context.at.since(healthy.since));
             }
             let hosts = self.template_of(healthy.template).template.makes_managers();
@@ -437,15 +449,18 @@ impl GroupState {
         self.given_up.remove(&instance);
         self.changed = context.log.index;
         context.emit(Some(id), Kind::InstanceAdopted, of_slot(&instance, Some(slot)));
-        if *template != self.target {
-            let phase = self.phase.when_outdated();
-            if phase != self.phase {
-                self.enter(context, phase, None);
-            }
-        }
+        self.note_outdated(context, *template);
         self.vacated.remove(slot);
         self.record_adopted(context, slot, instance, *template);
         true
+    }
+
+    /// Reopens the rollout if an instance of this template, which joins the group, is outdated.
+    pub(super) fn note_outdated(&mut self, context: &mut Context<'_>, template: Revision) {
+        let phase = self.phase.when_outdated();
+        if template != self.target && phase != self.phase {
+            self.enter(context, phase, None);
+        }
     }
 
     /// Whether an instance of the target can join the outdated member of `slot` as its successor.
@@ -482,6 +497,7 @@ impl GroupState {
         instance: InstanceRef,
         template: Revision,
     ) {
+        self.presume_volumes_on(&instance);
         let generation = self.roster.next_generation(slot);
         let adopted = Occupied {
             instance,

@@ -48,6 +48,11 @@ impl State {
                 ObjectRefusal::DataLoss.because(format!("a smaller size destroys data of group `{id}`")),
             );
         }
+        if (size as usize) < group.desired()
+            && let Err(refusal) = group.check_keeps_volumes(group.surplus_holders(&Allocation::Size(size)))
+        {
+            return Answer::Refused(refusal);
+        }
         let unchanged = group.spec.allocation == Allocation::Size(size);
         if !unchanged && let Some(group) = self.groups.get_mut(id) {
             Arc::make_mut(group).resize(context, size);
@@ -95,6 +100,7 @@ impl GroupState {
         }
         self.rollout.growth = self.rollout.growth.saturating_sub(before.saturating_sub(size));
         self.roll_out_unproven_target(context);
+        self.end_spent_consents();
         context.emit(Some(&self.spec.id), Kind::GroupResized, format!("from {before} to {size} members"));
     }
 }

@@ -26,6 +26,10 @@ impl State {
         if group.lifecycle != Lifecycle::Managed {
             return Answer::Refused(Refusal::NotActedOn { group: id.clone() });
         }
+        let destroyed = strays.items.iter().filter(|_| strays.fate == StrayFate::Destroyed);
+        if let Err(refusal) = group.check_keeps_volumes(destroyed.map(|it| &it.instance)) {
+            return Answer::Refused(refusal);
+        }
         let mut changed = (**group).clone();
         let still = |at: &Timestamp| context.at.since(*at) < GIVEN_UP_FOR;
         changed.given_up = changed.given_up.into_iter().filter(|(_, at)| still(at)).collect();

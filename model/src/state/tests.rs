@@ -27,6 +27,7 @@ fn spec(id: &str, allocation: Allocation) -> GroupSpec {
         updating: Updating::default(),
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

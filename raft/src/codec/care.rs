@@ -78,6 +78,7 @@ pub(super) fn mark(of: &InstanceRef, it: &Mark) -> pb::Mark {
         updated: it.updated.map(|update| update.since.0),
         update_done: it.updated.is_some_and(|update| update.done),
         needs_activation: it.needs_activation,
+        maintenance: it.maintenance.map(|at| at.0),
     }
 }
 
@@ -102,6 +103,7 @@ pub(super) fn from_mark(it: pb::Mark) -> Result<(InstanceRef, Mark), Corrupt> {
         drained: it.drained.map(Timestamp),
         updated: it.updated.map(|since| InPlace { since: Timestamp(since), done: it.update_done }),
         needs_activation: it.needs_activation,
+        maintenance: it.maintenance.map(Timestamp),
     };
     Ok((instance, mark))
 }

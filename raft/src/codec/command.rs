@@ -18,7 +18,7 @@ use prost::Message;
 use super::access::{authority, from_authority, from_new_token, from_rotate, new_token, rotate};
 use super::report::{from_intent_id, from_report, from_round, from_slot, intent_id, report, round, slot};
 use super::spec::{from_key, from_name, from_object, key, name, object, unknown_kind};
-use super::{Corrupt, FORMAT, boot, care, format_at, objects, prune, terraform};
+use super::{Corrupt, FORMAT, boot, care, format_at, objects, prune, terraform, volumes};
 use crate::proto as pb;
 use crate::types::Encoded;
 
@@ -97,6 +97,17 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
             Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
         }
         Change::Boot { token, change } => Wire::Boot(boot::change(token, change)),
+        Change::ReportVolumes(it) => Wire::ReportVolumes(volumes::reports(it)),
+        Change::ForgetVolumes(all) => {
+            Wire::ForgetVolumes(pb::ForgetVolumes { volumes: volumes::references(all) })
+        }
+        Change::AllowDataLoss { volumes: all, change } => Wire::AllowDataLoss(Box::new(pb::AllowDataLoss {
+            volumes: volumes::references(all),
+            change: Some(Box::new(pb::Command {
+                change: Some(self::change(change, level)),
+                ..Default::default()
+            })),
+        })),
         Change::AddDataType { plugin } => Wire::AddDataType(plugin.to_string()),
         Change::IfVersion { group, version, changes } => Wire::IfVersion(pb::IfVersion {
             group: group.to_string(),
@@ -258,6 +269,15 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             orphan: it.orphan,
         },
         Wire::Boot(it) => boot::from_change(it)?,
+        Wire::ReportVolumes(it) => Change::ReportVolumes(volumes::from_reports(it)?),
+        Wire::ForgetVolumes(it) => Change::ForgetVolumes(volumes::from_references(it.volumes)?),
+        Wire::AllowDataLoss(it) => {
+            let change = it.change.and_then(|it| it.change).ok_or_else(|| Corrupt::missing("change"))?;
+            Change::AllowDataLoss {
+                volumes: volumes::from_references(it.volumes)?,
+                change: Box::new(from_change(change)?),
+            }
+        }
         Wire::AddDataType(plugin) => Change::AddDataType { plugin: plugin.into() },
         Wire::IfVersion(it) => Change::IfVersion {
             group: it.group.into(),

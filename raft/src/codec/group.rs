@@ -20,7 +20,7 @@ use super::report::{
 };
 use super::roster;
 use super::spec::{from_spec, from_template, spec, template};
-use super::{Corrupt, care, objects};
+use super::{Corrupt, care, objects, volumes};
 use crate::proto as pb;
 
 /// The number of the field `Group.roster`, which is written apart from its message.
@@ -119,6 +119,7 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
             .map(|(at, id)| pb::Vacated { slot: Some(slot(at)), instance: id.to_string() })
             .collect(),
         unreachable: group.care.unreachable,
+        volumes: volumes::state(&group.volumes),
         ..pb::Group::default()
     };
     after.encode(written).expect("a Vec has no size limit");
@@ -245,6 +246,7 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         allows_data_loss: read.allows_data_loss,
         inherited: read.inherited.into_iter().map(objects::from_member).collect(),
         reserved_generations: Generation(read.reserved_generations),
+        volumes: volumes::from_state(read.volumes)?,
         vacated: read
             .vacated
             .into_iter()

@@ -37,6 +37,7 @@ pub(super) fn state((id, it): (&LogIndex, &Prune)) -> pb::Prune {
         keys: it.keys.iter().map(key).collect(),
         successors: it.successors.iter().map(at_revision).collect(),
         allows_data_loss: it.allows_data_loss,
+        volumes: it.volumes.iter().cloned().collect(),
     }
 }
 
@@ -46,6 +47,7 @@ pub(super) fn from_state(it: pb::Prune) -> Result<(LogIndex, Prune), Corrupt> {
         keys: it.keys.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?,
         successors: it.successors.into_iter().map(from_at_revision).collect::<Result<_, _>>()?,
         allows_data_loss: it.allows_data_loss,
+        volumes: it.volumes.into_iter().collect(),
     };
     Ok((LogIndex(it.id), prune))
 }

@@ -146,6 +146,10 @@ fn fact(fact: &Fact) -> pb::Fact {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
+            Fact::Returned { instance } => Wire::Returned(pb::Started {
+                instance: instance.id.to_string(),
+                plugin: instance.plugin.to_string(),
+            }),
             Fact::Activated { instance } => Wire::Activated(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
@@ -208,6 +212,9 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
         }
         Wire::Drained(it) => {
             Fact::Drained { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
+        }
+        Wire::Returned(it) => {
+            Fact::Returned { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
         Wire::Activated(it) => {
             Fact::Activated { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
@@ -343,6 +350,7 @@ pub(super) fn round(report: &Report) -> pb::Round {
             | Fact::Abandoned { .. }
             | Fact::Drained { .. }
             | Fact::Activated { .. }
+            | Fact::Returned { .. }
             | Fact::Updating { .. }
             | Fact::Updated { .. }
             | Fact::Rollout { .. }
@@ -399,6 +407,8 @@ pub(super) fn destruction(
             Reason::Terminate => pb::Reason::Terminate,
             Reason::RollingUpdate => pb::Reason::RollingUpdate,
             Reason::Remediation => pb::Reason::Remediation,
+            Reason::SetAside => pb::Reason::SetAside,
+            Reason::Evict => pb::Reason::Evict,
         }
         .into(),
         plugin: String::new(),
@@ -412,6 +422,8 @@ pub(super) fn from_destruction(
         pb::Reason::Terminate => Reason::Terminate,
         pb::Reason::RollingUpdate => Reason::RollingUpdate,
         pb::Reason::Remediation => Reason::Remediation,
+        pb::Reason::SetAside => Reason::SetAside,
+        pb::Reason::Evict => Reason::Evict,
     };
     let slot = destruction.slot.map(|slot| from_slot(Some(slot))).transpose()?;
     Ok((destruction.instance.into(), slot, Revision(destruction.template), reason))

@@ -89,6 +89,7 @@ pub(super) fn spec(spec: &GroupSpec) -> pb::GroupSpec {
         instance_major: spec.majors.instance,
         flavor_major: spec.majors.flavor,
         size_limits: size_limits(spec.size_limits),
+        discards_data: spec.discards_data,
     }
 }
 
@@ -206,6 +207,7 @@ pub(super) fn from_spec(spec: Option<pb::GroupSpec>) -> Result<GroupSpec, Corrup
             }
         },
         size_limits: from_size_limits(spec.size_limits),
+        discards_data: spec.discards_data,
         template: from_template(spec.template)?,
         majors: Majors { instance: spec.instance_major, flavor: spec.flavor_major },
         updating: {

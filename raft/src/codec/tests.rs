@@ -41,6 +41,7 @@ fn spec(id: &str, image: &str, allocation: Allocation) -> GroupSpec {
         },
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

@@ -8,6 +8,7 @@ use super::fields::{self, Fields};
 use super::{objects, prune, takeovers};
 use crate::global::{Format, Global};
 use crate::output;
+use crate::output::{volume_json, volume_text};
 use crate::report::Failure;
 
 /// About a screen; `-o json` prints all.
@@ -76,6 +77,9 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
         parts.next().into_iter().try_for_each(output::block)?;
         fields.print(&name)?;
         parts.try_for_each(output::block)?;
+        for it in &planned.volumes {
+            output::line(&format!("  destroys {}", volume_text(&planned.group, it)))?;
+        }
         objects::print_data_loss(
             (planned.data_loss > 0).then(|| format!("{} of its instances", planned.data_loss)).as_slice(),
         )?;
@@ -263,6 +267,7 @@ fn as_json(planned: &pb::Planned) -> Value {
         "warnings": planned.warnings,
         "storedRevision": planned.stored_revision,
         "dataLoss": planned.data_loss,
+        "volumes": Value::from_iter(planned.volumes.iter().map(volume_json)),
         "summary": planned.summary,
         "actions": planned.actions.iter().map(action).collect::<Vec<_>>(),
         "promotedAfterStep": (planned.promoted_after > 0).then_some(planned.promoted_after),

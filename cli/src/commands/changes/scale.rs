@@ -24,6 +24,9 @@ pub(crate) struct ScaleArgs {
     /// The new size, instead of the argument SIZE
     #[arg(long, alias = "size", value_name = "SIZE")]
     replicas: Option<u32>,
+    /// Confirm that members which hold volumes may be removed
+    #[arg(long)]
+    allow_data_loss: bool,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
@@ -31,7 +34,7 @@ pub(crate) struct ScaleArgs {
 }
 
 pub(crate) async fn run(
-    ScaleArgs { mut words, replicas, dry_run, wait }: ScaleArgs,
+    ScaleArgs { mut words, replicas, allow_data_loss, dry_run, wait }: ScaleArgs,
     global: &Global,
 ) -> Result<u8, Failure> {
     wait.timeout()?;
@@ -43,10 +46,10 @@ pub(crate) async fn run(
     let (key, client) = (key(&joined(first, words.get(1).map(String::as_str))?)?, client(global).await?);
     warn_if_generated(&summaries::one(&client, &key).await?);
     if let Some(name) = key.as_group().filter(|_| !dry_run.is_set()) {
-        return group(&client, name.as_str(), size, &wait, global).await;
+        return group(&client, name.as_str(), size, allow_data_loss, &wait, global).await;
     }
     let (revision, declared) = resized(&client, &key, size).await?;
-    let request = declared.request(false, Some(revision));
+    let request = pb::ApplyObjectsRequest { allow_data_loss, ..declared.request(false, Some(revision)) };
     if !dry_run.is_set() {
         return finish(&client, &send(&client, &declared, &request).await?, &wait, global).await;
     }
@@ -61,12 +64,18 @@ pub(crate) async fn group(
     client: &Client,
     name: &str,
     size: u32,
+    allow_data_loss: bool,
     wait: &Wait,
     global: &Global,
 ) -> Result<u8, Failure> {
     wait.timeout()?;
-    let request =
-        pb::ScaleRequest { request_id: request_id(), group: name.to_owned(), size, if_revision: None };
+    let request = pb::ScaleRequest {
+        request_id: request_id(),
+        group: name.to_owned(),
+        size,
+        if_revision: None,
+        allow_data_loss,
+    };
     let reply = client.call(async |c| c.groups().scale(request.clone()).await).await?;
     finish_commit(client, reply, wait, global).await
 }

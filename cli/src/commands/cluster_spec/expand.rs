@@ -236,6 +236,9 @@ impl ClusterFile {
 
     fn group(&self, pool: &NodePool, machines: Machines) -> Value {
         let mut group = self.policies(pool);
+        if pool.discards_data {
+            group["Data"] = "Discard".into();
+        }
         let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
         group["Instance"]["Properties"] =
             patched(machines.properties, [&self.cluster.provider.properties, &pool.properties]);

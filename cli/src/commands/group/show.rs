@@ -46,6 +46,7 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
         "waiting": api::legacy::waiting(group),
     });
     if slots {
+        value["volumes"] = group.volumes.iter().map(output::volume_json).collect();
         let slots: Vec<Value> = in_order(&group.slots)
             .into_iter()
             .map(|slot| {
@@ -224,8 +225,9 @@ fn text(group: &pb::Group, format: Format) -> String {
         lines.push(format!("pending: {} more not shown", group.more_waits));
     }
     if !group.preserved.is_empty() {
-        lines.push(format!("preserved for inspection (no longer members): {}", group.preserved.join(", ")));
+        lines.push(format!("preserved (no longer members): {}", group.preserved.join(", ")));
     }
+    lines.extend(group.volumes.iter().map(|it| format!("data: {}", output::volume_text(&group.id, it))));
     if !group.strays.is_empty() {
         let strays: Vec<String> = group
             .strays

@@ -12,7 +12,7 @@ use crate::output;
 use crate::report::{self, Failure};
 
 pub(super) async fn adopt(name: &str, ids: Vec<String>, global: &Global) -> Result<u8, Failure> {
-    let reply = settle(name, ids, pb::strays_request::Fate::Adopt, global).await?;
+    let reply = settle(name, ids, pb::strays_request::Fate::Adopt, false, global).await?;
     if !output::object(global.output, "Strays", as_json(&reply.strays))? {
         for stray in reply.strays {
             output::line(&format!("{name}: adopted {} into slot {}", stray.instance, stray.slot))?;
@@ -21,7 +21,13 @@ pub(super) async fn adopt(name: &str, ids: Vec<String>, global: &Global) -> Resu
     Ok(0)
 }
 
-pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Global) -> Result<u8, Failure> {
+pub(super) async fn destroy(
+    name: &str,
+    ids: Vec<String>,
+    yes: bool,
+    allow_data_loss: bool,
+    global: &Global,
+) -> Result<u8, Failure> {
     let ids = if ids.is_empty() { own_strays(name, global).await? } else { ids };
     let mut given_up = Vec::new();
     if !ids.is_empty() {
@@ -29,7 +35,9 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
         confirm(yes, &format!("This drains and destroys these strays of `{name}`: {}", ids.join(", ")), name)
             .await?;
         for some in ids.chunks(LARGEST_BATCH) {
-            let reply = settle(name, some.to_vec(), pb::strays_request::Fate::Destroy, global).await?;
+            let reply =
+                settle(name, some.to_vec(), pb::strays_request::Fate::Destroy, allow_data_loss, global)
+                    .await?;
             given_up.extend(reply.strays);
         }
     }
@@ -76,9 +84,10 @@ async fn settle(
     name: &str,
     instances: Vec<String>,
     fate: pb::strays_request::Fate,
+    allow_data_loss: bool,
     global: &Global,
 ) -> Result<pb::StraysReply, Failure> {
     let (request_id, group) = (request_id(), name.to_owned());
-    let request = pb::StraysRequest { request_id, group, fate: fate.into(), instances };
+    let request = pb::StraysRequest { request_id, group, fate: fate.into(), instances, allow_data_loss };
     Ok(client(global).await?.call(async |c| c.groups().settle_strays(request.clone()).await).await?)
 }

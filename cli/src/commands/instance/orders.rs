@@ -22,17 +22,32 @@ pub(crate) struct Members {
     pub(super) wait: Wait,
 }
 
-/// Sends one order after the other. If one is refused, the earlier ones stay in effect.
 pub(super) async fn order(
     members: Members,
     order: Order,
     what: &str,
     global: &Global,
 ) -> Result<u8, Failure> {
+    order_with_consent(members, order, false, what, global).await
+}
+
+/// Sends one order after the other. If one is refused, the earlier ones stay in effect.
+pub(super) async fn order_with_consent(
+    members: Members,
+    order: Order,
+    allow_data_loss: bool,
+    what: &str,
+    global: &Global,
+) -> Result<u8, Failure> {
     let (timeout, client, mut ordered) = (members.wait.timeout()?, client(global).await?, Vec::new());
     for member in members.members {
-        let request =
-            pb::MemberRequest { request_id: request_id(), member, order: order.into(), ..Default::default() };
+        let request = pb::MemberRequest {
+            request_id: request_id(),
+            member,
+            order: order.into(),
+            allow_data_loss,
+            ..Default::default()
+        };
         let it = client.call(async |c| c.members().order(request.clone()).await).await?;
         output::done(global.output, &format!("{}: {} {what}", place(&it), it.instance))?;
         ordered.push(it);
@@ -67,6 +82,20 @@ pub(super) async fn confirm_loss(
     if let Some(timeout) = timeout {
         follow(&client, &it, Order::Replace, timeout.into()).await?;
     }
+    Ok(0)
+}
+
+pub(super) async fn forget_volumes(
+    member: String,
+    names: Vec<String>,
+    yes: bool,
+    global: &Global,
+) -> Result<u8, Failure> {
+    let listed = names.join(", ");
+    confirm(yes, &format!("This lets the managers destroy {member} with {listed}"), &member).await?;
+    let request = pb::ForgetVolumesRequest { request_id: request_id(), member, names };
+    let it = client(global).await?.call(async |c| c.members().forget_volumes(request.clone()).await).await?;
+    output::done(global.output, &format!("{}: {} is no longer kept for {listed}", place(&it), it.instance))?;
     Ok(0)
 }
 

@@ -83,6 +83,7 @@ impl Act for Destroy {
             ids,
             keep_size: false,
             shrink: false,
+            allow_data_loss: false,
             yes: true,
             wait: Default::default(),
         };

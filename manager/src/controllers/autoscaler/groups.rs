@@ -81,7 +81,11 @@ pub(super) fn describe(
             },
             since: it.since,
             slot: if let Some(Slot::Ordinal(number)) = slot { *number } else { 0 },
-            stays: mark.protected || bounds.hosts.has(&it.instance) || outage(it).is_some() || is_paired,
+            stays: mark.protected
+                || group.keeps_volumes_on(&it.instance)
+                || bounds.hosts.has(&it.instance)
+                || outage(it).is_some()
+                || is_paired,
             is_current: it.template == group.target,
             node: nodes.get(it.instance.id.as_str()).map(|it| it.name.clone()),
             is_new: merged.is_none_or(|seen| !seen.ready.contains(&it.instance)),

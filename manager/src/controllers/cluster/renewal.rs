@@ -27,7 +27,8 @@ const OVERDUE_AFTER: Millis = Millis::seconds(8 * 24 * 3600);
 
 /// When the oldest member that a rollout may replace was created.
 fn oldest(group: &GroupView) -> Option<Timestamp> {
-    group.members().filter(|it| !group.state.care.mark(&it.instance).protected).map(|it| it.since).min()
+    let stays = |it| group.state.care.mark(it).protected || group.state.keeps_volumes_on(it);
+    group.members().filter(|it| !stays(&it.instance)).map(|it| it.since).min()
 }
 
 /// The newest image may be broken, so a renewal that has not succeeded stops all others until an operator acts.

@@ -94,6 +94,10 @@ impl<W: World> Reconciler<W> {
                 self.on_validation(group, rejections, now);
             }
             Completion::Validated(..) => {}
+            Completion::Inspected(result) => {
+                self.inspections.is_running = false;
+                self.observed.volume_trouble = result.err().unwrap_or_default();
+            }
             Completion::Reviewed(target, review) => self.on_review(target, review, group, now),
         }
     }

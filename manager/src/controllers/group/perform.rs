@@ -90,11 +90,22 @@ impl<W: World> Reconciler<W> {
             lease: self.shared.lease.clone(),
             gate: self.shared.gate.clone(),
         };
-        let (world, completion) = (self.shared.world.clone(), self.completion.clone());
-        let replica = self.shared.replica.clone();
+        let final_check = self.final_check(group, &work);
+        let shared = self.shared.clone();
+        let completion = self.completion.clone();
         self.tasks.spawn_boxed(async move {
+            let replica = &shared.replica;
+            let notes = work.notes.clone();
+            let calls = async {
+                if let Some(check) = final_check
+                    && let Err(message) = check.pass(&shared, &work).await
+                {
+                    return Outcome::Refused { message, retryable: true };
+                }
+                shared.world.perform(&work).await
+            };
             let has_waited = match &work.intent.task {
-                Task::Destroy { instance, .. } => holds::until_released(&replica, instance).await,
+                Task::Destroy { instance, .. } => holds::until_released(replica, instance).await,
                 Task::Provision { .. } | Task::Label { .. } => false,
             };
             let _passage = work.gate.enter().await;
@@ -106,11 +117,11 @@ impl<W: World> Reconciler<W> {
                 group if has_waited && group.is_none_or(|it| it.lifecycle == Lifecycle::Releasing) => {
                     Some(Outcome::Refused { message: "the group was released".into(), retryable: false })
                 }
-                _ => caught(world.perform(&work)).await,
+                _ => caught(calls).await,
             };
             // How far a call came that panicked is unknown.
             let outcome = ended.unwrap_or_else(|| Outcome::Unsure { message: DEFECT.into() });
-            let _ = completion.send(Completion::Performed(work.intent.id, outcome, work.notes));
+            let _ = completion.send(Completion::Performed(work.intent.id, outcome, notes));
         });
     }
 }

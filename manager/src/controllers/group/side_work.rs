@@ -65,7 +65,8 @@ impl<W: World> Reconciler<W> {
             }
             self.asked_at.insert(instance.clone(), now);
             self.asking.insert(instance.clone());
-            let template = occupied.map_or(group.target, |it| it.template);
+            let set_aside = group.volumes.set_aside.get(instance).map(|it| it.template);
+            let template = occupied.map(|it| it.template).or(set_aside).unwrap_or(group.target);
             let known = group.template_of(template).clone();
             let description = self.described(group, &known, slot, instance);
             // Without a listing, the flavor lacks the member's address and most of its tags.

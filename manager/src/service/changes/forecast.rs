@@ -137,6 +137,7 @@ impl Service {
         let (id, state) = (&spec.id, &published.state);
         let mut planned = pb::Planned {
             resolved: None,
+            volumes: Vec::new(),
             data_loss: state.group(id).map_or(0, |it| it.data_lost_by(spec) as u32),
             group: id.to_string(),
             summary: String::new(),

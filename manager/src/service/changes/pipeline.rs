@@ -1,5 +1,6 @@
 //! The steps of a plan and of an apply.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -13,7 +14,7 @@ use raft::Published;
 
 use super::imports::Importer;
 use super::set::{ChangeSet, Checked};
-use super::{documents, prune, renames, saved, sizes};
+use super::{documents, losses, prune, renames, saved, sizes};
 use crate::budget;
 use crate::service::answers::{is_done, refused};
 use crate::service::{Service, queue};
@@ -25,6 +26,9 @@ impl Service {
         set: ChangeSet,
         asks_plugins: bool,
     ) -> Result<pb::ObjectsPlan, Error> {
+        if asks_plugins {
+            self.refresh_volumes_for(&set).await;
+        }
         let (before, written) =
             (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
         queue::take_turn_if(reads_large_specs(&before.state, &set)).await?;
@@ -34,6 +38,11 @@ impl Service {
         let mut groups =
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
         groups.planned.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
+        for planned in &mut groups.planned {
+            planned.volumes = checked.endangered.all.shown(&planned.group);
+            planned.data_loss +=
+                BTreeSet::from_iter(planned.volumes.iter().map(|it| &it.instance)).len() as u32;
+        }
         Ok(pb::ObjectsPlan {
             objects: checked.changes,
             groups: Some(pb::PlanReply { fields, ..groups }),
@@ -48,6 +57,7 @@ impl Service {
         by: &Actor,
     ) -> Result<pb::ObjectsApplied, Error> {
         let id = api::request_id(&set.commit.request_id)?;
+        self.refresh_volumes_for(&set).await;
         // The state machine checks all that a commit of groups depends on, so that needs no round trip to the other managers.
         let is_plain =
             set.objects.is_empty() && !set.prunes && set.if_plan.is_none() && set.takeovers.is_empty();
@@ -72,6 +82,8 @@ impl Service {
         }
         if !allows_data_loss {
             check_keeps_data(&checked)?;
+            // A repeated request gets its first answer.
+            std::mem::take(&mut checked.endangered).new.check(is_done(&before.state, id)?)?;
         }
         checked.prune.iter_mut().for_each(|it| it.allow_data_loss = allows_data_loss);
         checked.groups.iter_mut().for_each(|it| it.allow_data_loss &= allows_data_loss);
@@ -108,6 +120,7 @@ impl Service {
         let mut importer = Importer::new(state, Some(&*self.world).filter(|_| asks_plugins));
         importer.add_to_groups(&mut groups, &set.takeovers).await?;
         importer.add_to_resources(&mut set.objects, &renames, &set.takeovers).await?;
+        let endangered = self.endangered(state, &groups, asks_plugins).await;
         let mut checked = Checked {
             groups,
             waits,
@@ -116,7 +129,8 @@ impl Service {
             origin: set.origin,
             pruned: set.prunes.then(|| prune::describe(state, &keys)),
             prune: (!keys.is_empty()).then_some(PruneRequest { keys, allow_data_loss: true }),
-            base: before.clone(),
+            base: Published { state: losses::with_consent(&before.state, &endangered.all), ..before.clone() },
+            endangered,
             takeovers: pb::TakeoverPlan {
                 items: [renames::describe(&renames), importer.planned].concat(),
                 warnings,
@@ -145,7 +159,10 @@ impl Service {
             state.check_unprotected(&object.spec.key).map_err(|it| refused(&it).cause(cause()))?;
         }
         // The objects may have more claims now.
-        checked.base.state = Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() });
+        checked.base.state = losses::with_consent(
+            &Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() }),
+            &checked.endangered.all,
+        );
         let keys = checked.prune.iter().flat_map(|it| &it.keys);
         for (item, (key, _)) in checked.pruned.iter_mut().flat_map(|it| &mut it.items).zip(keys) {
             item.is_renamed = checked.base.state.declared(key).is_none();
@@ -170,20 +187,20 @@ impl Service {
     ) -> Result<pb::ObjectsApplied, Error> {
         let (warnings, began) = (self.group_warnings(&checked).await, SystemTime::now());
         let summaries = Vec::from_iter(checked.groups.iter().map(|it| self.summary(&checked.base, it)));
+        let change = checked.change().losing(checked.endangered.all.references());
         let answer = match if_version {
-            Some((group, version)) => {
-                self.propose_if_version(by, group, version, vec![checked.change()]).await?
-            }
-            None => self.propose(id, by, checked.change()).await?,
+            Some((group, version)) => self.propose_if_version(by, group, version, vec![change]).await?,
+            None => self.propose(id, by, change).await?,
         };
         let Answer::Committed(list) = answer else {
             return Err(Error::new(Code::Internal, "unexpected response to a commit (a bug)"));
         };
-        let Checked { waits, objects, mut changes, pruned, takeovers, .. } = checked;
+        let Checked { waits, objects, mut changes, pruned, takeovers, endangered, .. } = checked;
         let (mut groups, after) =
             (self.commit_reply(by, began, &list, summaries), self.replica.published().state);
         groups.committed.iter_mut().zip(waits).for_each(|(it, waits)| it.waits = waits.unwrap_or_default());
         groups.committed.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
+        endangered.all.warn_in(&mut groups);
         for (change, object) in changes.iter_mut().zip(&objects) {
             change.revision = after.revisions.get(&object.spec.key).map_or(0, |it| it.0);
         }

@@ -76,6 +76,14 @@ impl Service {
         let mut listings = Listings::new();
         for (item, planned) in change.groups.iter_mut().zip(groups) {
             item.if_revision = Some(Revision(planned.stored_revision));
+            let is_planned = |it: &&pb::Volume| {
+                planned.volumes.iter().any(|known| (&known.instance, &known.name) == (&it.instance, &it.name))
+            };
+            if let Some(new) = change.endangered.all.shown(&planned.group).iter().find(|it| !is_planned(it)) {
+                let cause =
+                    format!("it now destroys {} on {}, which the plan does not name", new.name, new.instance);
+                return Err(outdated(&format!("group `{}`", planned.group), cause));
+            }
             let observed = self.seen(&change.base, item, &mut listings).await?;
             let now = self.forecast(&change.base, item, observed, true).await;
             if let Some(cause) =

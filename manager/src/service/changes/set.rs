@@ -11,6 +11,8 @@ use model::objects::takeover::Renames;
 use model::{Change, GroupId, ObjectKey, Revision, State};
 use raft::Published;
 
+use super::losses::Endangered;
+
 /// The specs to store and the apply set to prune, with the caller's consents and conditions.
 #[derive(Default)]
 pub(crate) struct ChangeSet {
@@ -91,6 +93,7 @@ pub(crate) struct Checked {
     pub(super) pruned: Option<pb::PrunePlan>,
     pub(super) renames: Renames,
     pub(super) takeovers: pb::TakeoverPlan,
+    pub(super) endangered: Endangered,
     /// The stored specs under their new names.
     pub(super) stored: Arc<State>,
     /// The state that the groups are planned against. It has the new objects, to which they may refer.

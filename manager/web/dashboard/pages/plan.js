@@ -82,7 +82,8 @@ function planView(plan) {
 
 function applyButton(plan) {
   const names = [...plan.groups.map((it) => `group/${it.group}`), ...plan.objects.map((it) => it.name)];
-  const lost = [...plan.groups.filter((it) => it.dataLoss).map((it) => `${counted(it.dataLoss, "member")} of group/${it.group}`), ...plan.objects.flatMap((it) => it.dataLoss)];
+  const volumes = (group) => (group.volumes?.length ? ` (${group.volumes.map((it) => `${it.name} on ${it.instance}`).join(", ")})` : "");
+  const lost = [...plan.groups.filter((it) => it.dataLoss).map((it) => `${counted(it.dataLoss, "member")} of group/${it.group}${volumes(it)}`), ...plan.objects.flatMap((it) => it.dataLoss)];
   const options = ({ note }) => [...(note ? [`--note=${note}`] : []), ...(lost.length ? ["--allow-data-loss"] : [])];
   const saved = (values) => `${command("plan", "spec.yaml", "--out", "plan.json", "--force")} && ${command("apply", "--plan", "plan.json", ...options(values))}`;
   return actionButton({

@@ -66,6 +66,8 @@ impl<'a> Rehearsal<'a> {
         group.paused = None;
         // What is known now is what it is foretold with.
         group.declared_again = None;
+        // New members are empty.
+        group.volumes.reporting.clear();
         self.provider.observed.unaccepted.clear();
         if group.awaits_validation() {
             (group.lifecycle, group.rollout.unvalidated) = (Lifecycle::Managed, false);
@@ -238,6 +240,9 @@ impl<'a> Rehearsal<'a> {
                         let to_fill = group.roster.get(slot).is_some_and(leaves_nobody);
                         self.timeline.to_fill += usize::from(to_fill);
                         self.replace(group, slot, &instance, true);
+                    }
+                    (Reason::SetAside | Reason::Evict, _) => {
+                        self.foretell(Verb::Preserve, slot.as_ref(), Some(&instance), Why::Unhealthy);
                     }
                     _ => {
                         let why = reason::of_end(group, &self.provider.observed, &instance, slot.as_ref());

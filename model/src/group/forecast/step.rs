@@ -44,6 +44,8 @@ pub enum Verb {
     /// Its flavor brings an instance that runs to the group's template.
     Update,
     Destroy,
+    /// An unhealthy member with volumes leaves its slot, and is not destroyed.
+    Preserve,
     /// An open call is attempted again.
     Repeat,
     Label,
@@ -89,6 +91,7 @@ impl Verb {
             Verb::Replace => "replace",
             Verb::Update => "update",
             Verb::Destroy => "destroy",
+            Verb::Preserve => "preserve",
             Verb::Repeat => "repeat",
             Verb::Label => "label",
             Verb::Start => "start",

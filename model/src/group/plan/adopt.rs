@@ -330,10 +330,14 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Destroys an instance of this cluster without a slot, unless a manager runs on it or the last attempt
+    /// Destroys an instance of this cluster without a slot, unless it holds volumes, a manager runs on it or the last attempt
     /// failed a moment ago.
     fn destroy_stray(&mut self, instance: &InstanceRef, template: Revision) {
-        if self.hosts_a_manager(instance) {
+        let keeps_volumes = self.keeps_volumes(instance);
+        if keeps_volumes {
+            self.wait_for_consent(instance);
+        }
+        if keeps_volumes || self.hosts_a_manager(instance) {
             if self.plan.strays.last() != Some(instance) {
                 self.plan.strays.push(instance.clone());
             }

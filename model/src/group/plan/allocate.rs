@@ -8,7 +8,7 @@ use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::intent::Reason;
 use crate::group::remediation::Asked;
-use crate::ids::Slot;
+use crate::ids::{InstanceRef, Slot};
 use crate::state::Incarnation;
 
 impl<'a> Planner<'a> {
@@ -148,6 +148,11 @@ impl<'a> Planner<'a> {
             }
             let holder_and_successor: Vec<RunningMember<'a>> =
                 self.running_in(victim.slot).cloned().collect();
+            if let Some(holder) = holder_and_successor.iter().find(|it| self.keeps_volumes(it.instance)) {
+                self.held_surplus += 1;
+                self.must_stay(holder.instance);
+                continue;
+            }
             for member in holder_and_successor {
                 self.destroy(&member, Reason::Terminate);
             }
@@ -164,16 +169,20 @@ impl<'a> Planner<'a> {
         let is_open = self.group.breaker(&self.observed.bounds).is_some();
         let may_serve =
             |it: &RunningMember<'a>| is_open && it.health.is_settled() && self.not_running(it).is_none();
+        let holds = |member: &RunningMember<'a>, has_data: &dyn Fn(&InstanceRef) -> bool| {
+            self.running_in(member.slot).any(|it| has_data(it.instance))
+        };
         let value = |member: &RunningMember<'a>| {
             let health = self
                 .running_in(member.slot)
                 .map(|it| (may_serve(it), !self.is_unhealthy(it), it.is_ready(), !self.is_silent(it)))
                 .max();
             (
-                self.stays(member.instance),
+                self.stays(member.instance) || holds(member, &|it| self.keeps_volumes(it)),
                 self.observed.leader_on.as_ref() == Some(member.instance),
                 !self.mark_of(member).asked.is_some_and(Asked::ends),
                 !self.lacks_a_voter(member.instance),
+                holds(member, &|it| self.group.volumes.exist_on(it)),
                 health,
                 member.template == preferred,
                 // A member keeps its slot for life, so freeing the highest slots keeps the numbers compact.

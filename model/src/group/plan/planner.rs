@@ -87,6 +87,8 @@ pub(super) struct Planner<'a> {
     pub(super) replacing: usize,
     /// How many of those have an instance that is still being created.
     pub(super) creating: usize,
+    /// How many of those are above the size, and stay because of their volumes.
+    pub(super) held_surplus: usize,
     /// How many empty slots have a place in the trial of the target, and wait for a listing or a retry.
     pub(super) awaiting_trial: usize,
     /// How many of those are reserved for instances about which a newer listing has to decide.
@@ -130,6 +132,7 @@ impl<'a> Planner<'a> {
             present: 0,
             replacing: 0,
             creating: 0,
+            held_surplus: 0,
             awaiting_trial: 0,
             undecided: 0,
             unplaced: false,
@@ -182,7 +185,8 @@ impl<'a> Planner<'a> {
 
     /// Whether it is known which instances exist: no member is missing, and none is about to be adopted.
     pub(super) fn is_membership_settled(&self) -> bool {
-        self.undecided == 0 && self.plan.gone.is_empty() && self.plan.adopt.is_empty()
+        let Plan { gone, adopt, returned, .. } = &self.plan;
+        self.undecided == 0 && gone.is_empty() && adopt.is_empty() && returned.is_empty()
     }
 
     /// The plugin that creates members of this template.
@@ -392,7 +396,10 @@ impl<'a> Planner<'a> {
 
     /// Plans to destroy a member, unless it has to stay or its slot is backing off.
     pub(super) fn destroy(&mut self, member: &RunningMember<'_>, reason: Reason) {
-        if member.unreachable || self.is_backing_off(member.slot) || self.must_stay(member.instance) {
+        if member.unreachable
+            || self.is_backing_off(member.slot)
+            || self.must_stay_despite(member.instance, reason)
+        {
             return;
         }
         self.plan.actions.push(Action::Destroy {
@@ -426,6 +433,10 @@ impl<'a> Planner<'a> {
 
     /// Whether the member is protected, holds data or hosts a manager. If so, the plan gets a wait.
     pub(super) fn must_stay(&mut self, instance: &InstanceRef) -> bool {
+        self.must_stay_despite(instance, Reason::Terminate)
+    }
+
+    fn must_stay_despite(&mut self, instance: &InstanceRef, reason: Reason) -> bool {
         if self.group.lifecycle == Lifecycle::Managed && self.group.care.mark(instance).protected {
             self.wait_once(Wait::Protected { instance: instance.id.clone() });
             return true;
@@ -434,11 +445,20 @@ impl<'a> Planner<'a> {
             self.wait_once(Wait::HoldsData { instance: instance.id.clone() });
             return true;
         }
+        if self.group.volumes_forbid(instance, reason) {
+            self.wait_for_consent(instance);
+            return true;
+        }
         self.hosts_a_manager(instance)
     }
 
     /// Whether the member can never be destroyed by its group. Unlike [`Planner::must_stay`], this adds no wait.
     pub(super) fn stays(&self, instance: &InstanceRef) -> bool {
+        self.keeps_its_slot(instance) || self.keeps_volumes(instance)
+    }
+
+    /// Whether not even healing may take the member out of its slot.
+    pub(super) fn keeps_its_slot(&self, instance: &InstanceRef) -> bool {
         self.group.care.mark(instance).protected
             || self.group.keeps_data_on(instance, &self.observed.bounds)
             || self.observed.bounds.hosts.has(instance) && !self.retires_managers()

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::evidence;
 use super::planner::{Planner, RunningMember};
 use super::steps::Action;
-use super::waiting::Wait;
+use super::waiting::{VolumeHold, Wait};
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::intent::Reason;
 use crate::group::observed::{Backoff, Health, RunStatus, Seen};
@@ -45,9 +45,10 @@ impl<'a> Planner<'a> {
         if let Some(breaker) = self.group.breaker(&self.observed.bounds) {
             self.wait_once(Wait::Breaker { breaker });
         }
+        self.report_unhealthy_holders();
         // Scale-in comes first: it may remove the member. It waits for unreachable zones, and healing must not.
         let unreachable = self.running.iter().filter(|it| it.unreachable).count();
-        if self.present > self.group.desired() + unreachable {
+        if self.present > self.group.desired() + unreachable + self.held_surplus {
             return;
         }
         let busy: BTreeSet<Slot> = self.plan.actions.iter().filter_map(Action::slot).cloned().collect();
@@ -76,6 +77,19 @@ impl<'a> Planner<'a> {
                 Remedy::Drain => self.drain(&member),
                 Remedy::Activate => self.activate(&member),
             }
+        }
+    }
+
+    /// Adds a wait for each unhealthy member with volumes that a restart has not cured, so that an operator is notified.
+    fn report_unhealthy_holders(&mut self) {
+        let is_beyond_restart = |it: &&RunningMember<'a>| {
+            !it.is_ready()
+                && self.keeps_volumes(it.instance)
+                && self.remedy_for(it) == Remedy::Replace
+                && self.remedy_due_at(it).is_some_and(|at| at <= self.now)
+        };
+        for instance in Vec::from_iter(self.running.iter().filter(is_beyond_restart).map(|it| it.instance)) {
+            self.wait_for_volumes(instance, VolumeHold::Unhealthy);
         }
     }
 
@@ -175,7 +189,7 @@ impl<'a> Planner<'a> {
         let breaker =
             if due <= self.now { self.group.breaker_now(bounds) } else { self.group.breaker(bounds) };
         let can_act = (breaker.is_none() || self.has_crashed(member))
-            && (!self.stays(member.instance) || self.remedy_for(member) == Remedy::Restart);
+            && (!self.keeps_its_slot(member.instance) || self.remedy_for(member) == Remedy::Restart);
         can_act.then(|| due.max(self.group.care.remedy_from(member.slot)))
     }
 
@@ -256,11 +270,12 @@ impl<'a> Planner<'a> {
         // A leader's clock is never behind the time in the state.
         let lately = |at: Timestamp| self.now.since(at) < REMEDIES_WINDOW;
         let can = self.view_of(member.template).is_some_and(|view| view.guarantees.restarts);
+        // Its manager may have left for the replacement already, and no restart brings that back.
+        let is_for_manager = self.observed.bounds.hosts.has(member.instance)
+            || self.group.template_of(member.template).template.makes_managers();
         can && !restarted.is_some_and(lately)
             && !self.has_refused(member)
-            && !self.observed.bounds.hosts.has(member.instance)
-            // Its manager may have left for the replacement already, and no restart brings that back.
-            && !self.group.template_of(member.template).template.makes_managers()
+            && (!is_for_manager || self.may_restart_voter(member))
             && self.not_running(member).is_none()
     }
 
@@ -381,10 +396,11 @@ impl<'a> Planner<'a> {
 
     /// Replaces a member with the template for healing: start-first where the group can surge, stop-first otherwise.
     fn replace(&mut self, member: &RunningMember<'a>) {
-        let stays = self.stays(member.instance) && self.must_stay(member.instance);
-        if stays || self.is_backing_off(member.slot) {
+        let stays = self.keeps_its_slot(member.instance) || self.removal_of(member, true).is_none();
+        if stays && self.must_stay(member.instance) || self.is_backing_off(member.slot) {
             return;
         }
+        let removal = self.removal_of(member, false);
         let (may, template) = (self.group.disruption(&self.observed.bounds), self.group.fill_template());
         let serves = (member.is_ready() || self.may_serve(member)) && !self.is_to_be_drained(member.instance);
         let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
@@ -408,7 +424,7 @@ impl<'a> Planner<'a> {
                 above >= may.surge && !serves && if self.is_quorum() { has_majority } else { is_held };
             let stops_first = self.has_crashed(member)
                 || !is_scarce && (is_blocked || may_stop_first && self.cannot_surge(member, template));
-            if !stops_first {
+            if !stops_first || removal.is_none() {
                 if above >= may.surge {
                     self.wait_once(Wait::Surge { above });
                 } else if self.ceiling_allows() && self.rate_allows() && self.can_replace(template) {
@@ -417,10 +433,11 @@ impl<'a> Planner<'a> {
                 return;
             }
         }
+        let Some(reason) = removal else { return };
         if !may_stop_first && self.group.stop_first && may.unavailable == 0 {
             self.wait_once(Wait::ExclusiveAttachment);
         } else if may_stop_first && self.may_be_refilled() && self.rate_allows() {
-            self.destroy(member, Reason::Remediation);
+            self.destroy(member, reason);
         }
     }
 
@@ -451,6 +468,10 @@ impl<'a> Planner<'a> {
             let is_hopeless = self.plan.overdue.contains(new.instance)
                 || retry_at.is_some_and(|at| at <= self.now)
                 || matches!(new.health, Verdict::Unhealthy { since } if evidence::age(self.observed, since, self.now) >= timeout);
+            if self.keeps_volumes(old.instance) && !self.keeps_its_slot(old.instance) {
+                self.end_remedy_with_volumes(&old, &new, is_hopeless);
+                continue;
+            }
             if !self.is_for_healing(old.template, new.template) {
                 // A stopped rollout keeps a failed successor for inspection, but not in the way of healing the holder.
                 let is_useless = !self.serves(&new) && (is_hopeless || self.has_failed(&new));

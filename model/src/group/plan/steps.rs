@@ -29,6 +29,8 @@ pub struct Plan {
     pub failed: Vec<(InstanceRef, String)>,
     /// Instances of this group that are adopted into an empty slot.
     pub adopt: Vec<Adoption>,
+    /// Instances that were set aside, and are healthy again.
+    pub returned: Vec<InstanceRef>,
     pub actions: Vec<Action>,
     /// Members whose health is to be checked now.
     pub ask: Vec<(Slot, InstanceRef)>,
@@ -175,6 +177,7 @@ impl Plan {
             since,
         }));
         report.facts.extend(self.adopt.iter().cloned().map(Fact::Adopted));
+        report.facts.extend(self.returned.iter().cloned().map(|instance| Fact::Returned { instance }));
         let updating = self.updating.iter().cloned();
         report.facts.extend(updating.map(|(slot, instance)| Fact::Updating { slot, instance }));
         report.facts.extend(self.replaced.map(Fact::AllReplaced));
@@ -220,6 +223,7 @@ impl Plan {
         };
         fit(&mut self.outcomes, |(_, outcome)| said(outcome));
         fit(&mut self.abandoned, named);
+        fit(&mut self.returned, named);
         fit(&mut self.gone, |(_, instance)| named(instance));
         self.bound_ready();
         fit(&mut self.unhealthy, |(_, instance, _)| named(instance));
@@ -234,6 +238,7 @@ impl Plan {
             && self.outcomes.is_empty()
             && self.gone.is_empty()
             && self.adopt.is_empty()
+            && self.returned.is_empty()
             && self.findings.is_empty()
             && self.updating.is_empty()
             && self.waits.iter().all(Wait::is_at_rest)

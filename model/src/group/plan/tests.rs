@@ -93,6 +93,7 @@ fn spec(version: &str, allocation: Allocation) -> GroupSpec {
         updating: Updating::default(),
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

@@ -183,9 +183,32 @@ pub enum Wait {
     /// An instance is due to be destroyed, but it holds data. Revert the change to its object, or save the data
     /// and apply the spec again with `--allow-data-loss`.
     HoldsData { instance: InstanceId },
+    /// An instance is not destroyed, because it holds volumes. With `HoldsVolumes`, a rollout or a smaller size would destroy
+    /// it. With `UnhealthyWithVolumes`, it is unhealthy and still in its slot. With `PreservedWithVolumes`, a successor has
+    /// taken its slot. Repair the machine, or save the data and run `infrakit instance destroy` with `--allow-data-loss`.
+    Volumes { instance: InstanceId, volumes: String, hold: VolumeHold },
+    /// A member is due to be destroyed, and its flavor has not reported yet whether it holds volumes. If the wait persists,
+    /// fix the error in the message.
+    VolumeReport { instance: InstanceId, message: String },
+    /// A user has drained the member's node with Docker or kubectl, so healing leaves the member alone. After a day, the reason
+    /// becomes `MaintenanceOverdue`. Activate or uncordon the node when the work is done.
+    Maintenance { slot: Slot, instance: InstanceId, is_overdue: bool },
     /// The cluster was restored, and the provider has an instance from a spec that is newer than the backup. No
     /// action is taken. Apply the current spec, or run `infrakit resume` to return to that of the backup.
     NewerThanBackup { instance: InstanceId },
+}
+
+/// What the volumes of an instance hold up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VolumeHold {
+    /// The instance is due to be destroyed.
+    Due,
+    /// The member is unhealthy, and a restart is impossible or has not helped.
+    Unhealthy,
+    /// The instance has left its slot, and is taken back when it recovers.
+    SetAside,
+    /// The instance has left its slot and its quorum.
+    Evicted,
 }
 
 impl Wait {
@@ -250,6 +273,12 @@ impl Wait {
             Wait::DataMissing { .. } => "DataMissing",
             Wait::ResourceMissing { .. } => "ResourceMissing",
             Wait::HoldsData { .. } => "HoldsData",
+            Wait::Volumes { hold: VolumeHold::Due, .. } => "HoldsVolumes",
+            Wait::Volumes { hold: VolumeHold::Unhealthy, .. } => "UnhealthyWithVolumes",
+            Wait::Volumes { .. } => "PreservedWithVolumes",
+            Wait::VolumeReport { .. } => "VolumeReportAwaited",
+            Wait::Maintenance { is_overdue: true, .. } => "MaintenanceOverdue",
+            Wait::Maintenance { .. } => "InMaintenance",
             Wait::NewerThanBackup { .. } => "NewerThanBackup",
         }
     }
@@ -300,6 +329,9 @@ impl Wait {
             | Wait::ResourceMissing { .. }
             | Wait::NewerThanBackup { .. }
             | Wait::HoldsData { .. }
+            | Wait::Volumes { .. }
+            | Wait::VolumeReport { .. }
+            | Wait::Maintenance { .. }
             | Wait::Missing { .. } => None,
         }
     }
@@ -322,6 +354,7 @@ impl Wait {
             | Wait::Start { slot, .. }
             | Wait::Remedies { slot, .. }
             | Wait::Drained { slot, .. }
+            | Wait::Maintenance { slot, .. }
             | Wait::OthersAway { slot }
             | Wait::DataMissing { slot, .. }
             | Wait::Removal { slot }
@@ -331,6 +364,8 @@ impl Wait {
             | Wait::Draining { instance, .. }
             | Wait::Successor { instance, .. }
             | Wait::HoldsData { instance }
+            | Wait::Volumes { instance, .. }
+            | Wait::VolumeReport { instance, .. }
             | Wait::Protected { instance }
             | Wait::Manager { instance, .. }
             | Wait::Retires { instance, .. } => instance.to_string(),
@@ -363,6 +398,7 @@ impl Wait {
             | Wait::Plugin { is_throttled: false, .. }
             | Wait::Validation { .. } => true,
             Wait::Overdue { replaced: true, .. } | Wait::Held { .. } => false,
+            Wait::Maintenance { is_overdue, .. } => *is_overdue,
             wait => wait.is_at_rest() && wait.until().is_none(),
         }
     }
@@ -395,6 +431,8 @@ impl Wait {
             | Wait::ResourceMissing { .. }
             | Wait::NewerThanBackup { .. }
             | Wait::HoldsData { .. }
+            | Wait::Volumes { .. }
+            | Wait::Maintenance { .. }
             | Wait::Canary { until: None, .. } => true,
             // Whoever starts will be ready or fail, and that is to be seen soon.
             Wait::NotRunning { state, .. } => state.status != RunStatus::Starting,

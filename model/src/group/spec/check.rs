@@ -397,7 +397,8 @@ impl GroupSpec {
     ) -> Result<Self, Vec<SpecError>> {
         let mut wrong = updating.check(&allocation);
         let (size_limits, majors) = (SizeLimits::default(), Majors::default());
-        let spec = Self { id, allocation, size_limits, template, majors, updating, healing };
+        let spec =
+            Self { id, allocation, size_limits, template, majors, updating, healing, discards_data: false };
         let bytes = spec.weight();
         if bytes > Self::LARGEST {
             wrong.push(SpecError::TooHeavy { bytes });

@@ -24,6 +24,7 @@ const COMMON_KEYS: &[&str] = &[
     "Updating",
     "Healing",
     "MaxAge",
+    "Data",
 ];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -39,6 +40,7 @@ pub struct NodePool {
     pub is_spot: bool,
     /// Its own, or that of the cluster.
     pub max_age: Option<Millis>,
+    pub discards_data: bool,
     /// As the flavors take it, or null.
     pub gpus: Value,
     /// Merge patches for the instance properties, the flavor properties, `Updating` and `Healing`. Each may be null.
@@ -154,6 +156,7 @@ impl NodePool {
             taints: (!taints.is_absent()).then(|| taints.texts()),
             is_spot: it.get("Spot").flag().unwrap_or(false),
             max_age: read_max_age(&it.get("MaxAge").or(cluster.get("MaxAge"))),
+            discards_data: it.get("Data").choice(&["Keep", "Discard"]) == Some("Discard"),
             gpus: it.get("GPUs").with_only(&["Count", "Model"]).map(),
             properties: it.get("Properties").map(),
             flavor: it.get("Flavor").map(),

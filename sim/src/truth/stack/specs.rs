@@ -59,6 +59,7 @@ impl Stack {
                 keeps_size: self.shape.is_autoscaled,
             },
             majors: Default::default(),
+            discards_data: false,
             updating: self.shape.updating(),
             healing: Healing {
                 unhealthy_for: Some(Millis::seconds(30)),

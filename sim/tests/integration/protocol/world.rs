@@ -164,6 +164,7 @@ pub(crate) fn spec() -> GroupSpec {
         updating: Updating::default(),
         size_limits: Default::default(),
         majors: Default::default(),
+        discards_data: false,
         healing: Default::default(),
     }
 }

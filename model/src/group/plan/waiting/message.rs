@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Wait;
+use super::{VolumeHold, Wait};
 use crate::group::observed::RunStatus;
 use crate::group::rollout::{Cause, Phase};
 use crate::group::spec::time_of_week;
@@ -275,6 +275,42 @@ impl fmt::Display for Wait {
                 f,
                 "Instance {instance} holds data, so it is not destroyed. Revert the change, or save the data \
                  and apply the spec again with --allow-data-loss."
+            ),
+            Wait::Volumes { instance, volumes, hold } => {
+                let (state, advice) = match hold {
+                    VolumeHold::Due => (
+                        "is due to be destroyed, and stays",
+                        "Revert the change, or save the data and apply it again with --allow-data-loss. \
+                         `infrakit instance destroy` takes the same flag",
+                    ),
+                    VolumeHold::Unhealthy => (
+                        "stays unhealthy, and is not destroyed",
+                        "Repair the machine. To give its data up, run `infrakit instance destroy` with --allow-data-loss",
+                    ),
+                    VolumeHold::SetAside => (
+                        "is unhealthy and has a successor, but is preserved",
+                        "Repair the machine, and it is taken back. To give its data up, run `infrakit instance destroy` \
+                         with --allow-data-loss",
+                    ),
+                    VolumeHold::Evicted => (
+                        "has left its quorum, but is preserved",
+                        "Copy the data from the machine, and then run `infrakit instance destroy` with --allow-data-loss",
+                    ),
+                };
+                write!(f, "Instance {instance} {state}, because it holds {volumes}. {advice}.")
+            }
+            Wait::VolumeReport { instance, message } => {
+                write!(
+                    f,
+                    "Waiting for the flavor to report the volumes of instance {instance}{}.",
+                    because(message)
+                )
+            }
+            Wait::Maintenance { slot, instance, is_overdue } => write!(
+                f,
+                "Instance {instance} in slot {slot} has been drained with Docker or kubectl{}, so it is not healed. \
+                 Activate or uncordon its node when the maintenance is done.",
+                if *is_overdue { " for more than a day" } else { "" }
             ),
             Wait::NewerThanBackup { instance } => write!(
                 f,

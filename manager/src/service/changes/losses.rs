@@ -1,0 +1,98 @@
+//! Finds the volumes that a change set would destroy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::command::Declaration;
+use model::state::Danger;
+use model::{GroupSpec, GroupState, Revision, Spec, State};
+
+use super::set::ChangeSet;
+use crate::service::Service;
+use crate::service::volumes::Losses;
+use crate::world::World;
+
+/// The volumes that are due to be destroyed after a change.
+#[derive(Default)]
+pub(super) struct Endangered {
+    pub(super) all: Losses,
+    /// Those that were not due before. The others do not refuse the change, so that a pipeline can apply an unchanged file.
+    pub(super) new: Losses,
+}
+
+impl Service {
+    /// Brings the record of every group up to date that the change declares or may prune.
+    pub(super) async fn refresh_volumes_for(&self, set: &ChangeSet) {
+        let state = self.replica.published().state;
+        let mut keys = set.keys();
+        if set.prunes {
+            keys.extend(state.apply_set(&set.origin.apply_set).map(|(key, _)| key));
+        }
+        self.refresh_volumes(keys.iter().filter_map(|it| it.as_group())).await;
+    }
+
+    /// Unless it `asks_plugins`, it assumes that no member is updated in place.
+    pub(super) async fn endangered(
+        &self,
+        state: &State,
+        groups: &[Declaration],
+        asks_plugins: bool,
+    ) -> Endangered {
+        let mut endangered = Endangered::default();
+        for Declaration { spec: Spec::Group(spec), .. } in groups {
+            let Some(stored) = state.group(&spec.id).filter(|_| !spec.discards_data) else { continue };
+            let before = self.destroyed(stored, &stored.spec, asks_plugins).await;
+            // The new spec decides whether the volumes count.
+            let group = GroupState {
+                spec: Arc::new(GroupSpec { discards_data: false, ..(*stored.spec).clone() }),
+                ..(**stored).clone()
+            };
+            let after = self.destroyed(&group, spec, asks_plugins).await;
+            endangered.new.extend(Losses::of(&group, after.difference(&before).copied()));
+            endangered.all.extend(Losses::of(&group, after));
+        }
+        endangered
+    }
+
+    /// The instances with volumes that the spec destroys, as opposed to updating them in place.
+    async fn destroyed<'a>(
+        &self,
+        group: &'a GroupState,
+        spec: &GroupSpec,
+        asks_plugins: bool,
+    ) -> BTreeSet<&'a model::InstanceRef> {
+        let mut in_place: BTreeMap<Revision, bool> = BTreeMap::new();
+        let mut destroyed = BTreeSet::new();
+        for (instance, danger) in group.endangered_by(spec) {
+            if let Danger::Outdated(template) = danger
+                && asks_plugins
+            {
+                if !in_place.contains_key(&template) {
+                    in_place.insert(template, self.is_updated_in_place(group, template, spec).await);
+                }
+                if in_place[&template] {
+                    continue;
+                }
+            }
+            destroyed.insert(instance);
+        }
+        destroyed
+    }
+
+    async fn is_updated_in_place(&self, group: &GroupState, template: Revision, spec: &GroupSpec) -> bool {
+        let old = &group.template_of(template).template.flavor;
+        group.differs_by_flavor_from(template, &spec.template)
+            && self.world.can_update(old, &spec.template.flavor).await == Ok(true)
+    }
+}
+
+/// The state in which a plan shows what the change does with the consent.
+pub(super) fn with_consent(state: &Arc<State>, losses: &Losses) -> Arc<State> {
+    let mut state = state.clone();
+    for (group, volume) in losses.by_group() {
+        if let Some(group) = Arc::make_mut(&mut state).groups.get_mut(group).map(Arc::make_mut) {
+            group.volumes.expendable.entry(volume.instance.clone()).or_default().insert(volume.name.clone());
+        }
+    }
+    state
+}
