@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 
 use model::failpoints::{OF_ROLLOUTS, OF_STACKS, PROTECTIONS, Protection};
-use sim::Kind::{Everything, GroundTruth, Healing, Managers, Objects, Stacks};
+use sim::Kind::{Everything, GroundTruth, Healing, Managers, Objects, Stacks, Volumes};
 use sim::{Kind, Plan, run};
 
 /// For each failpoint: the kind of run, its [`Plan::only_faults`], a seed to try first, and a part of the violation that the
@@ -38,6 +38,14 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("quorum-restored", Managers, &[], 501, "after a broken template"),
     ("data-guard", Objects, &[], 501, "was replaced by the empty"),
     ("prune-waits", Objects, &[], 501, "must serve"),
+    ("volume-guard", Volumes, &[1], 501, "without consent"),
+    ("presumed-volumes", Volumes, &[7], 501, "without consent"),
+    ("volume-check", Volumes, &[1, 2], 501, "without consent"),
+    ("volumes-unknown", Volumes, &[6], 501, "without consent"),
+    ("volume-memory", Volumes, &[5], 501, "without consent"),
+    ("named-consent", Volumes, &[1], 501, "without consent"),
+    ("consent-ends", Volumes, &[4], 501, "without consent"),
+    ("taken-back", Volumes, &[0], 501, "is not taken back"),
     ("listed-running", GroundTruth, &[], 504, "must serve"),
     ("fresh-health", GroundTruth, &[], 516, "became stable"),
     ("vanished-fails", GroundTruth, &[], 502, "with Vanishes"),

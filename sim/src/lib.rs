@@ -30,6 +30,7 @@ mod register;
 mod rollout;
 mod story;
 mod truth;
+mod volumes;
 
 pub use moment::Moment;
 pub use story::{Kind, Plan, Run, run};

@@ -58,8 +58,11 @@ struct Args {
     /// Random stacks of groups, an ingress and an autoscaler go through faults and changes, and keep serving
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects", "managers"])]
     stacks: bool,
-    /// With --stacks: draw only these episodes, by their positions in `EPISODES` of sim/src/truth/stack/episodes.rs
-    #[arg(long, requires = "stacks", value_name = "N,...", value_delimiter = ',')]
+    /// Machines with volumes go through outages, rollouts and scaling, and lose no data without consent
+    #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects", "managers", "stacks"])]
+    volumes: bool,
+    /// With --stacks or --volumes: draw only these episodes, by their numbers in sim/src/truth/stack/episodes.rs or sim/src/volumes.rs
+    #[arg(long, value_name = "N,...", value_delimiter = ',')]
     episodes: Vec<u64>,
     /// Faults in one run
     #[arg(long, default_value_t = 10)]
@@ -89,6 +92,7 @@ fn main() -> ExitCode {
         _ if args.objects => Kind::Objects,
         _ if args.managers => Kind::Managers,
         _ if args.stacks => Kind::Stacks,
+        _ if args.volumes => Kind::Volumes,
         _ => Kind::Everything,
     };
     let plan = Plan {
@@ -179,6 +183,7 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
         Kind::Objects => " --objects",
         Kind::Managers => " --managers",
         Kind::Stacks => " --stacks",
+        Kind::Volumes => " --volumes",
         Kind::Healing => " --healing",
         Kind::GroundTruth => " --ground-truth",
     };

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use manager::{
     Balancers, ChangeMethod, InstanceEvent, Lease, Listed, ListingError, PluginError, Rejection, Upkeep,
-    Verdict, Work, World,
+    Verdict, VolumeQuery, VolumeReport, Work, World,
 };
+use model::intent::Reason;
 use model::objects::owned::NO_FLAVOR;
 use model::spec::Template;
 use model::state::TemplateRecord;
 use model::tags::{self, Tags};
-use model::{Description, GroupSpec, InstanceRef, Opaque, Outcome, Part, PluginName, Task};
+use model::{Description, GroupId, GroupSpec, InstanceRef, Opaque, Outcome, Part, PluginName, Task};
 use raft::Published;
 use tokio::sync::{Semaphore, watch};
 
@@ -74,6 +75,9 @@ impl World for Plugins {
         let instance = match &work.intent.task {
             Task::Provision { .. } => return self.create(work).await,
             Task::Label { .. } => return self.call(work).await,
+            Task::Destroy { instance, reason: Reason::SetAside, .. } => {
+                return Outcome::Done(instance.id.clone());
+            }
             Task::Destroy { instance, .. } => instance,
         };
         self.provider()
@@ -102,7 +106,29 @@ impl World for Plugins {
         lease.held().await;
         let at = InstanceRef::new(&known.template.instance.plugin, &instance.id);
         self.provider().exited.take_if(|it| what == Upkeep::Start && *it == at);
+        self.provider()
+            .local_data
+            .iter_mut()
+            .filter(|_| what == Upkeep::Restart)
+            .for_each(|it| it.restart(&at));
         Ok(())
+    }
+
+    fn may_serve(&self, _: &Part, extension: &str) -> bool {
+        extension == manager::VOLUMES && self.provider().local_data.is_some()
+    }
+
+    async fn volumes(
+        &self,
+        _: &GroupId,
+        _: &Part,
+        queries: &[VolumeQuery],
+    ) -> Result<Option<Vec<VolumeReport>>, String> {
+        self.awake().await;
+        sleep_between(1, 200).await;
+        let reports = self.provider().local_data.as_ref().map(|it| it.report(queries)).transpose();
+        sleep_between(1, 200).await;
+        reports
     }
 
     async fn can_update(&self, _: &Part, _: &Part) -> Result<bool, String> {

@@ -42,6 +42,8 @@ pub enum Kind {
     Managers,
     /// Groups, an ingress and an autoscaler, checked against what clients would see.
     Stacks,
+    /// One group, whose machines hold volumes.
+    Volumes,
 }
 
 /// How a run is made.
@@ -51,7 +53,7 @@ pub struct Plan {
     /// Members of each of the three groups.
     pub size: u32,
     pub faults: u32,
-    /// Draws only these faults, by their numbers in `faults.rs` or `episodes.rs`, to reach a rare situation sooner. Empty means all.
+    /// Draws only these faults, by their numbers in `faults.rs`, `episodes.rs` or `volumes.rs`, to reach a rare situation sooner. Empty means all.
     pub only_faults: &'static [u64],
     /// The simulated time over which the faults come.
     pub lasts: Duration,
@@ -128,6 +130,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
         Kind::Objects => runtime.block_on(story.run_objects()),
         Kind::Managers => runtime.block_on(story.run_managers(seed)),
         Kind::Stacks => runtime.block_on(story.check_stack()),
+        Kind::Volumes => runtime.block_on(story.keep_volumes()),
         Kind::Healing => runtime.block_on(story.heal()),
         Kind::GroundTruth => runtime.block_on(story.check_ground_truth()),
     }));
@@ -138,7 +141,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
 }
 
 /// Any way to update: a few above the size, a few away.
-fn some_updating() -> Updating {
+pub(crate) fn some_updating() -> Updating {
     let surge = raft::between(0, 3) as u32;
     let unavailable = raft::between(u64::from(surge == 0), 2) as u32;
     Updating {
@@ -343,7 +346,7 @@ impl Story {
         }
     }
 
-    fn spec(&self, at: usize) -> GroupSpec {
+    pub(crate) fn spec(&self, at: usize) -> GroupSpec {
         let group = &self.groups[at];
         let part = |plugin: &str, properties: String| Part {
             plugin: plugin.into(),
@@ -358,6 +361,7 @@ impl Story {
             },
             size_limits: Default::default(),
             majors: Default::default(),
+            discards_data: false,
             updating: group.updating,
             healing: group.healing,
         }

@@ -29,12 +29,15 @@ impl Plugins {
         // As with the real plugins, a call waits for its turn and then checks the lease.
         let _turn = self.turns.acquire().await;
         self.awake().await;
-        if let Task::Destroy { instance, .. } = &work.intent.task {
+        if let Task::Destroy { instance, reason, .. } = &work.intent.task {
             work.lease.held().await;
             self.provider().check_availability(instance);
             sleep_between(1, 500).await;
             if !self.provider().drain(instance) && work.stays_undrained(false) {
                 return refused("not drained");
+            }
+            if reason.preserves() {
+                return Outcome::Done(instance.id.clone());
             }
         }
         self.awake().await;

@@ -55,6 +55,9 @@ impl Provider {
         let at = InstanceRef { id: InstanceId::new(id), plugin };
         let mut instance = Instance::new(at.clone(), slot.clone(), work.tags.clone(), work.intent.id);
         (instance.zone, instance.is_interim) = (zone, work.known.template != work.spec.template);
+        if self.local_data.as_ref().is_some_and(|it| it.is_quorum) {
+            instance.tags.insert(model::tags::QUORUM.to_owned(), "true".to_owned());
+        }
         instance.properties = work.known.template.instance.properties.as_json().to_owned();
         listing::delay_listing(&mut instance);
         if self.boots.1 > 0 {
@@ -89,6 +92,7 @@ impl Provider {
         if self.contents.contains(at) {
             self.violate(format!("the contents of {at} were destroyed without consent"));
         }
+        self.check_local_data(at);
         let Some(instance) = self.touch(at) else { return Ok(()) };
         (instance.gone_at, instance.ended_by) = (Some(Instant::now()), Some(work.token.clone()));
         let slot = instance.slot.clone();

@@ -58,6 +58,7 @@ impl Provider {
 
     /// Whether the flavor lets the instance go. An instance stays drained, whatever is refused later.
     pub(crate) fn drain(&mut self, instance: &InstanceRef) -> bool {
+        self.local_data.iter_mut().for_each(|it| it.cordon(instance));
         if self.drains_refused && !self.drained.contains(instance) {
             let since = self.undrained_since.entry(instance.clone()).or_insert((Instant::now(), None));
             if since.1.take().is_some() {
@@ -68,6 +69,7 @@ impl Provider {
             return false;
         }
         self.drained.insert(instance.clone());
+        self.local_data.iter_mut().for_each(|it| _ = it.removed.insert(instance.clone()));
         true
     }
 

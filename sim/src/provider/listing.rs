@@ -89,6 +89,7 @@ impl Provider {
                 class,
                 lists_within,
                 resumes: self.has_open_creations,
+                restarts: self.local_data.is_some(),
                 ..Default::default()
             },
             unreachable: down.into_iter().map(|zone| (zone, "the zone is down".to_owned())).collect(),

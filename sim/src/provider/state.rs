@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::instance::{Behaviour, Instance};
 use super::limits::Limits;
+use super::local_data::LocalData;
 use super::site::Site;
 
 /// One effect that a manager has asked for.
@@ -56,6 +57,8 @@ pub(crate) struct Provider {
     /// The guarantees of a single group are checked by `limits`, and those of a whole stack also by `site`.
     pub(crate) limits: Limits,
     pub(crate) site: Option<Site>,
+    /// Set if workloads store data on the machines' own disks.
+    pub(crate) local_data: Option<LocalData>,
 
     // What exists.
     pub(crate) instances: Vec<Instance>,
@@ -171,6 +174,7 @@ impl Provider {
         let flaps = self.flaps.as_ref() == Some(at) && it.created_at.elapsed().as_secs() % 10 < 5;
         match it.behaviour {
             _ if flaps || self.failing_check.contains(at) => Health::Unhealthy,
+            _ if self.local_data.as_ref().is_some_and(|it| !it.is_healthy(at)) => Health::Unhealthy,
             _ if self.serves(it, Duration::ZERO) => Health::Healthy,
             Behaviour::NeverRuns => Health::Healthy,
             Behaviour::FallsSilent => Health::Unknown,

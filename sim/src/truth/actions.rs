@@ -67,6 +67,7 @@ impl Scenario {
             template: template(SELECTOR, version, ""),
             size_limits: Default::default(),
             majors: Default::default(),
+            discards_data: false,
             updating: self.updating,
             healing: Healing {
                 unhealthy_for: patience,
