@@ -106,10 +106,16 @@ impl Inspection {
             };
             instances.iter().map(empty).collect()
         };
-        let asked = BTreeMap::from_iter(instances.iter().map(|it| (it.0.id.as_str(), it)));
-        let all = answers.into_iter().filter_map(|answer| {
-            let (instance, query) = asked.get(answer.instance.as_str())?;
-            Some(report_of(instance, query, answer))
+        let mut answers = BTreeMap::from_iter(answers.into_iter().map(|it| (it.instance.clone(), it)));
+        let all = instances.iter().map(|(instance, query)| match answers.remove(instance.id.as_str()) {
+            Some(answer) => report_of(instance, query, answer),
+            // The instance has no node, so it is not in maintenance. Its disk may still hold anything.
+            None => VolumeReport {
+                instance: instance.clone(),
+                holding: Holding::default(),
+                released: BTreeSet::new(),
+                in_maintenance: false,
+            },
         });
         let news = all.filter(|it| reports && !is_known_to_report || group.is_news(it));
         for batch in in_batches(news) {

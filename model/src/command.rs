@@ -322,7 +322,8 @@ impl Change {
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
-            Change::AddDataType { .. } | Change::IfVersion { .. } | Change::Boot { .. } => 4,
+            Change::IfVersion { changes, .. } => changes.iter().map(Change::level).fold(4, u32::max),
+            Change::AddDataType { .. } | Change::Boot { .. } => 4,
             Change::ReportObject(it) if it.changes.needs_level_4() => 4,
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,
             Change::DeclareObjects { objects, groups, renames, .. }

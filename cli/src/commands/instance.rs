@@ -139,7 +139,7 @@ pub(crate) enum InstanceVerb {
     /// Give up a member's volumes, so that they no longer keep it from being destroyed
     ///
     /// Use this for a volume that you have deleted or no longer need; `infrakit describe GROUP` lists the names.
-    /// Nothing is deleted now. A volume that a workload still uses is recorded again.
+    /// A volume that a workload still uses is recorded again. A machine that is kept only for these volumes is destroyed.
     ForgetVolume {
         /// GROUP/SLOT, or an instance ID
         member: String,

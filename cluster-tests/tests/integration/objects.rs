@@ -16,6 +16,7 @@ mod replacement;
 mod routes;
 mod takeover;
 mod values;
+mod volumes;
 
 use cluster_tests::{Cluster, group, until};
 use model::Description;

@@ -205,7 +205,9 @@ impl<'a> Layout<'a> {
         if unit.member.is_some_and(|it| it.stays)
             || unit.bins.iter().any(|it| self.packing.bins[*it].node.manager)
         {
-            return Err(format!("{name} is protected, runs a manager, is unreachable or is being replaced"));
+            return Err(format!(
+                "{name} is protected, holds volumes, runs a manager, is unreachable or is being replaced"
+            ));
         }
         if unit.member.is_some_and(|it| it.state.is_healthy()) {
             if self.has_cluster && unit.bins.is_empty() {

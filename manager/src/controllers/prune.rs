@@ -43,7 +43,8 @@ pub(super) async fn finish_all<W: World>(shared: &Shared<W>) {
 /// Brings the record of the pruned groups' volumes up to date, because the end of the prune depends on it. False if a flavor has
 /// not answered.
 async fn refresh_volumes<W: World>(shared: &Shared<W>, state: &State, prune: &Prune) -> bool {
-    if state.prune_step(prune) != PruneStep::Delete {
+    // An explicit deletion, which has no apply set, covers every volume.
+    if prune.apply_set.is_empty() || state.prune_step(prune) != PruneStep::Delete {
         return true;
     }
     let groups = prune.keys.iter().filter_map(|it| state.group(&it.as_group()?));
@@ -70,7 +71,15 @@ pub(crate) fn obstacle(
     let state = &published.state;
     let deletes = state.prune_step(prune) == PruneStep::Delete && !state.left_to_prune(prune).is_empty();
     let mut successors = prune.successors.keys().filter(|_| deletes && !is_left_out(Protection::PruneWaits));
-    successors.find_map(|key| why_not_serving(state, assessments, key)).or_else(|| {
+    let unknown_volumes = |key: &ObjectKey| {
+        let id = key.as_group().filter(|_| deletes && !prune.apply_set.is_empty())?;
+        state.group(&id).filter(|it| !it.volumes.reporting.is_empty() && !it.spec.discards_data)?;
+        let trouble =
+            Some(assessments.of(&id)?.observed.volume_trouble.clone()).filter(|it| !it.is_empty())?;
+        Some(format!("cannot tell whether {} holds volumes: {trouble}", key.path()))
+    };
+    let wait = successors.find_map(|key| why_not_serving(state, assessments, key));
+    wait.or_else(|| prune.keys.iter().find_map(unknown_volumes)).or_else(|| {
         state.dry_run(published.index, state.time, Change::FinishPrune { id }).err().map(|it| it.to_string())
     })
 }

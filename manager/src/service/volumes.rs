@@ -31,11 +31,15 @@ impl Losses {
     /// The volumes of those of the instances that keep theirs.
     pub(crate) fn of<'a>(group: &GroupState, instances: impl IntoIterator<Item = &'a InstanceRef>) -> Self {
         let mut items = Vec::new();
-        for instance in instances.into_iter().filter(|it| group.keeps_volumes_on(it)) {
+        for instance in in_slot_order(group, instances.into_iter().filter(|it| group.keeps_volumes_on(it))) {
             let both = group.volumes.refs_on(instance).zip(volumes_on(group, instance));
             items.extend(both.map(|(reference, shown)| (reference, group.spec.id.clone(), shown)));
         }
         Self { items }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.items.is_empty()
     }
 
     pub(crate) fn extend(&mut self, other: Self) {
@@ -57,7 +61,7 @@ impl Losses {
 
     /// Fails if there are any, unless the caller allows their loss.
     pub(crate) fn check(&self, is_allowed: bool) -> Result<(), Error> {
-        if is_allowed || self.items.is_empty() {
+        if is_allowed || self.is_empty() {
             return Ok(());
         }
         let mut names =
@@ -106,8 +110,17 @@ fn volumes_on<'a>(group: &'a GroupState, instance: &'a InstanceRef) -> impl Iter
 
 /// The volumes of a group's members and preserved instances.
 pub(super) fn listed(group: &GroupState) -> Vec<pb::Volume> {
-    let holders = group.volumes.instances().filter(|it| group.manages(it));
-    holders.flat_map(|it| volumes_on(group, it)).take(MAX_LISTED).collect()
+    let holders = in_slot_order(group, group.volumes.instances().filter(|it| group.manages(it)));
+    holders.into_iter().flat_map(|it| volumes_on(group, it)).take(MAX_LISTED).collect()
+}
+
+fn in_slot_order<'a>(
+    group: &GroupState,
+    instances: impl Iterator<Item = &'a InstanceRef>,
+) -> Vec<&'a InstanceRef> {
+    let mut instances = Vec::from_iter(instances);
+    instances.sort_by_key(|it| group.roster.slot_of(it));
+    instances
 }
 
 impl Service {

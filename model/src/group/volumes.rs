@@ -31,10 +31,18 @@ pub struct Volumes {
     pub holders: OrdMap<InstanceRef, Holding>,
     /// The instances that have served or were adopted, and have had no report since.
     pub presumed: OrdSet<InstanceRef>,
-    /// The volumes whose loss a user has accepted. An entry ends when its instance is no longer due to be destroyed.
-    pub expendable: OrdMap<InstanceRef, BTreeSet<String>>,
+    /// The volumes whose loss a user has accepted. An entry ends with the change that it was given for.
+    pub expendable: OrdMap<InstanceRef, Consent>,
     /// The preserved instances that healing has taken out of their slots.
     pub set_aside: OrdMap<InstanceRef, SetAside>,
+}
+
+/// A user's consent to the loss of some volumes of one instance.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Consent {
+    pub volumes: BTreeSet<String>,
+    /// The target template of the rollout that it was given for. None if it was given for a smaller size or an order.
+    pub rollout_to: Option<Revision>,
 }
 
 /// The volumes of one instance.
@@ -98,6 +106,15 @@ impl Volumes {
         let reported = self.holders.get(instance).into_iter().flat_map(|it| &it.volumes);
         let presumed = self.presumed.contains(instance).then_some((UNREPORTED, &[][..]));
         reported.map(|(name, users)| (name.as_str(), users.as_slice())).chain(presumed)
+    }
+
+    pub fn is_expendable(&self, instance: &InstanceRef, name: &str) -> bool {
+        self.expendable.get(instance).is_some_and(|it| it.volumes.contains(name))
+    }
+
+    /// Adds a volume to the consent for its instance.
+    pub fn accept_loss(&mut self, volume: &VolumeRef) {
+        self.expendable.entry(volume.instance.clone()).or_default().volumes.insert(volume.name.clone());
     }
 
     /// The same volumes, as a consent names them.

@@ -327,7 +327,7 @@ impl GroupState {
     }
 
     /// The stored template that would be the target after `spec` is committed. None if the spec brings a new one.
-    pub(super) fn target_for(&self, spec: &GroupSpec) -> Option<Revision> {
+    pub fn target_for(&self, spec: &GroupSpec) -> Option<Revision> {
         let hash = spec.template.fingerprint();
         self.templates.iter().rev().find(|(_, it)| it.hash == hash).map(|(at, _)| *at)
     }

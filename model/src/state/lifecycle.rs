@@ -186,7 +186,7 @@ impl State {
                 self.groups.remove(&id);
                 Some(left)
             }
-            Verb::Destroy => destroy(group),
+            Verb::Destroy => destroy(group, context),
             Verb::Pause => pause(group, context),
             Verb::Resume => resume(group, context),
             Verb::Rollout(steer) => {
@@ -234,9 +234,11 @@ fn release(group: &mut Arc<GroupState>) -> String {
     )
 }
 
-fn destroy(group: &mut Arc<GroupState>) -> Option<String> {
+fn destroy(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> {
     (group.lifecycle != Lifecycle::Destroying).then(|| {
-        Arc::make_mut(group).lifecycle = Lifecycle::Destroying;
+        let group = Arc::make_mut(group);
+        group.lifecycle = Lifecycle::Destroying;
+        group.reinstate_all(context);
         format!("destroying {}", counted(group.running(), "instance"))
     })
 }

@@ -305,7 +305,8 @@ impl GroupState {
     pub(super) fn kept_from(&self, verb: Verb) -> Option<&InstanceRef> {
         let protected = || self.care.marks.iter().find(|(_, mark)| mark.protected).map(|(it, _)| it);
         match verb {
-            Verb::Destroy => protected().or_else(|| self.care.preserved.keys().next()),
+            Verb::Destroy => protected()
+                .or_else(|| self.care.preserved.keys().find(|it| !self.volumes.set_aside.contains_key(*it))),
             Verb::Release => self.care.preserved.keys().next(),
             Verb::Accept(_) | Verb::Pause | Verb::Resume | Verb::Rollout(_) => None,
         }

@@ -41,6 +41,11 @@ impl State {
                 .because(format!("{} does not exist, or is being deleted", key.path())));
         }
         let before = if protected { self.protected.insert(key.clone()) } else { self.protected.remove(key) };
+        // The protection overrides a consent that was given before it.
+        let group = key.as_group().filter(|_| protected).and_then(|it| self.groups.get_mut(&it));
+        if let Some(group) = group.filter(|it| !it.volumes.expendable.is_empty()) {
+            std::sync::Arc::make_mut(group).volumes.expendable.clear();
+        }
         if before.is_some() != protected {
             let what =
                 format!("{}: deletion protection is {}", key.path(), if protected { "on" } else { "off" });

@@ -2,8 +2,8 @@
 //!
 //! * A volume stays on record until a report releases it, a user gives it up, or its instance is destroyed.
 //! * A member that has served, or was adopted, is presumed to hold data until its flavor reports on it.
-//! * Admission denies the destroy of an instance with a volume, unless a consent names that volume. A consent ends when its instance
-//!   is no longer due to be destroyed, so that it cannot cover a later failure.
+//! * Admission denies the destroy of an instance with a volume, unless a consent names that volume. A consent ends with the change
+//!   that it was given for, so that it cannot cover a later change or failure.
 //! * Healing takes such an instance out of its slot, and preserves it.
 //!
 //! Unlike the instances in `data.rs`, a member with volumes is replaced when its provider has lost it.
@@ -23,7 +23,7 @@ use crate::failpoints::{Protection, is_left_out};
 use crate::group::intent::Reason;
 use crate::group::remediation::Asked;
 use crate::group::spec::{Allocation, GroupSpec};
-use crate::group::volumes::{GroupVolumes, SetAside, UNREPORTED, VolumeRef, VolumeReport};
+use crate::group::volumes::{Consent, GroupVolumes, SetAside, UNREPORTED, VolumeRef, VolumeReport};
 use crate::ids::{GroupId, InstanceRef, ObjectKey, Revision, Slot};
 
 /// The most lost instances whose volumes a group remembers.
@@ -41,9 +41,9 @@ pub enum Danger {
 impl GroupState {
     /// Whether the instance has a volume whose loss no user has accepted.
     pub fn keeps_volumes_on(&self, instance: &InstanceRef) -> bool {
-        let consent = self.volumes.expendable.get(instance);
-        let is_expendable =
-            |name: &str| consent.is_some_and(|it| it.contains(name) || is_left_out(Protection::NamedConsent));
+        let covers_all =
+            is_left_out(Protection::NamedConsent) && self.volumes.expendable.contains_key(instance);
+        let is_expendable = |name: &str| covers_all || self.volumes.is_expendable(instance, name);
         self.volumes.on(instance).any(|(name, _)| !is_expendable(name))
             && !self.spec.discards_data
             && self.lifecycle != Lifecycle::Destroying
@@ -138,8 +138,23 @@ impl GroupState {
             return;
         }
         let endangered = self.endangered();
-        let consents = self.volumes.expendable.clone().into_iter();
-        self.volumes.expendable = consents.filter(|(it, _)| endangered.contains_key(it)).collect();
+        let still_holds = |(instance, consent): &(InstanceRef, Consent)| match consent.rollout_to {
+            Some(target) => target == self.target && endangered.contains_key(instance),
+            None => endangered.get(instance) == Some(&Danger::Removed),
+        };
+        self.volumes.expendable = self.volumes.expendable.clone().into_iter().filter(still_holds).collect();
+    }
+
+    /// Ties the consents for these volumes to what endangers their instances now.
+    fn bind_consents(&mut self, volumes: &[VolumeRef]) {
+        let outdated = self.endangered().into_iter().filter(|(_, danger)| *danger != Danger::Removed);
+        let outdated = BTreeSet::from_iter(outdated.map(|(instance, _)| instance.clone()));
+        for VolumeRef { instance, .. } in volumes {
+            if let Some(consent) = self.volumes.expendable.get_mut(instance) {
+                consent.rollout_to = outdated.contains(instance).then_some(self.target);
+            }
+        }
+        self.end_spent_consents();
     }
 
     /// Workloads may have written to the member since its last report.
@@ -240,46 +255,66 @@ impl GroupState {
         self.give_up_if_empty(context, instance);
     }
 
-    /// Makes an instance that was set aside a member again. It gets its own slot back, ahead of a successor without volumes, which
-    /// healing then destroys. Otherwise it takes a free slot, and scale-in removes a member without volumes.
+    /// Makes an instance that was set aside a member again, in its own slot. Healing then destroys a successor without volumes. A
+    /// successor with volumes moves to a free slot, so that scale-in asks for the loss of its data and not of the original.
     pub(super) fn take_back(&mut self, context: &mut Context<'_>, instance: &InstanceRef) {
-        let Some(former) = self.volumes.set_aside.get(instance).filter(|it| it.may_return).cloned() else {
-            return;
-        };
-        if self.lifecycle != Lifecycle::Managed || self.paused.is_some() || !self.wants(&former.slot) {
+        let Some(former) = self.volumes.set_aside.get(instance).filter(|it| it.may_return) else { return };
+        let own_slot = former.slot.clone();
+        if self.lifecycle != Lifecycle::Managed || self.paused.is_some() || !self.wants(&own_slot) {
             return;
         }
-        let makes_way = |it: &Occupied| it.terminating.is_none() && !self.volumes.exist_on(&it.instance);
-        let has_room = self.roster.get(&former.slot).is_none_or(|member| {
-            member.is_free() || member.incoming.is_none() && member.occupied().is_some_and(makes_way)
-        });
-        let Some(slot) = has_room.then_some(former.slot).or_else(|| self.roster.free().next()) else {
-            return;
-        };
-        let returned = Occupied {
-            instance: instance.clone(),
-            generation: former.generation,
-            template: former.template,
-            since: context.at,
-            recorded: context.log.index,
-            health: Verdict::Ready,
-            terminating: None,
-        };
-        self.roster.update(&slot, |member| {
-            member.generation = member.generation.max(former.generation);
-            member.incoming = member.current.replace(Incarnation::Occupied(returned)).map(Box::new);
-        });
-        self.volumes.set_aside.remove(instance);
-        self.care.preserved.remove(instance);
-        self.vacated.remove(&slot);
-        self.changed = context.log.index;
-        self.note_outdated(context, former.template);
+        let member = self.roster.get(&own_slot).filter(|it| !it.is_free());
+        let successor = member.filter(|it| it.incoming.is_none()).and_then(|it| it.occupied());
+        let successor = successor.filter(|it| it.terminating.is_none()).cloned();
+        let Some(free_slot) = self.roster.free().next() else { return };
+        let slot = if member.is_none() || successor.is_some() { own_slot } else { free_slot.clone() };
+        if let Some(successor) = successor.filter(|it| self.volumes.exist_on(&it.instance)) {
+            self.roster.vacate(&successor.instance);
+            self.seat(&free_slot, successor);
+        }
+        let Some(template) = self.reinstate(context, instance, &slot) else { return };
+        self.note_outdated(context, template);
         let what = format!("{instance} has recovered, and is back in slot {slot} with its volumes");
         context.emit(
             Some(&self.spec.id),
             Kind::InstanceReturned,
             Sentence::about(what, Some(&slot), Some(&instance.id)),
         );
+    }
+
+    /// Makes the instances that were set aside members again, so that they are destroyed with their group.
+    pub(super) fn reinstate_all(&mut self, context: &Context<'_>) {
+        for instance in Vec::from_iter(self.volumes.set_aside.keys().cloned()) {
+            let Some(slot) = self.roster.free().next() else { return };
+            self.reinstate(context, &instance, &slot);
+        }
+    }
+
+    /// Returns the instance's template.
+    fn reinstate(&mut self, context: &Context<'_>, instance: &InstanceRef, slot: &Slot) -> Option<Revision> {
+        let SetAside { generation, template, .. } = self.volumes.set_aside.remove(instance)?;
+        self.care.preserved.remove(instance);
+        self.changed = context.log.index;
+        let member = Occupied {
+            instance: instance.clone(),
+            generation,
+            template,
+            since: context.at,
+            recorded: context.log.index,
+            health: Verdict::Ready,
+            terminating: None,
+        };
+        self.seat(slot, member);
+        Some(template)
+    }
+
+    /// Gives the slot to this member. A present member becomes its successor.
+    fn seat(&mut self, slot: &Slot, seated: Occupied) {
+        self.vacated.remove(slot);
+        self.roster.update(slot, |member| {
+            member.generation = member.generation.max(seated.generation);
+            member.incoming = member.current.replace(Incarnation::Occupied(seated)).map(Box::new);
+        });
     }
 
     /// Bounds the record of lost instances.
@@ -307,9 +342,11 @@ impl State {
         };
         for template in &news.reporting {
             if group.templates.contains_key(template) && group.volumes.reporting.insert(*template).is_none() {
+                // A slot can have members of two templates.
                 let members = group.roster.with_template(*template).flat_map(|(_, it)| it.instances());
-                let served = members.filter(|it| it.health.is_settled()).map(|it| it.instance.clone());
-                Vec::from_iter(served).iter().for_each(|it| group.presume_volumes_on(it));
+                let served = members.filter(|it| it.template == *template && it.health.is_settled());
+                let members = Vec::from_iter(served.map(|it| it.instance.clone()));
+                members.iter().for_each(|it| group.presume_volumes_on(it));
             }
         }
         for report in &news.reports {
@@ -351,7 +388,9 @@ impl State {
         self.record_consent(volumes)?;
         let answer = accepted(self.change(context, change))?;
         for id in self.record_consent(volumes)? {
-            self.groups.get_mut(&id).map(Arc::make_mut).into_iter().for_each(GroupState::end_spent_consents);
+            if let Some(group) = self.groups.get_mut(&id) {
+                Arc::make_mut(group).bind_consents(volumes);
+            }
         }
         Ok(answer)
     }
@@ -359,14 +398,14 @@ impl State {
     /// Returns the groups that have these volumes. Deletion protection overrides a consent.
     fn record_consent(&mut self, volumes: &[VolumeRef]) -> Result<BTreeSet<GroupId>, Refusal> {
         let mut groups = BTreeSet::new();
-        for VolumeRef { instance, name } in volumes {
+        for volume @ VolumeRef { instance, name } in volumes {
             for id in self.groups_holding(instance) {
                 self.check_unprotected(&ObjectKey::group(&id))?;
                 if let Some(group) = self.groups.get_mut(&id).map(Arc::make_mut) {
                     if name == UNREPORTED {
                         group.presume_volumes_on(instance);
                     }
-                    group.volumes.expendable.entry(instance.clone()).or_default().insert(name.clone());
+                    group.volumes.accept_loss(volume);
                 }
                 groups.insert(id);
             }

@@ -21,6 +21,7 @@ use crate::network::wire::LARGEST_ENTRY;
 mod level_2;
 mod level_3;
 mod level_4;
+mod level_5;
 mod old_state;
 
 fn spec(id: &str, image: &str, allocation: Allocation) -> GroupSpec {
@@ -316,7 +317,8 @@ fn a_snapshot_in_the_middle_changes_nothing() {
     group.rollout.forgiven.insert((Slot::Ordinal(1), model::Generation(2)));
     group.troubled = Some(model::Timestamp(7));
     assert_eq!(decode_state(&encode_state(&released)).as_ref(), Ok(&released));
-    for log in [log(), log_of_level_2(), log_of_level_3(), entries(level_4::changes())] {
+    let newer_logs = [level_4::changes(), level_5::changes()].map(entries);
+    for log in [log(), log_of_level_2(), log_of_level_3()].into_iter().chain(newer_logs) {
         let whole = replay(State::default(), &log);
         for cut in 0..=log.len() {
             let restored =
@@ -361,6 +363,7 @@ fn golden_commands_are_still_read_and_written_alike() {
         (include_str!("golden_2.txt"), log_of_level_2(), 2),
         (include_str!("golden_3.txt"), log_of_level_3(), 3),
         (include_str!("golden_4.txt"), entries(level_4::changes()), 4),
+        (include_str!("golden_5.txt"), entries(level_5::changes()), 5),
     ];
     for (golden, log, level) in forms {
         let mut lines: Vec<&str> = golden.lines().collect();

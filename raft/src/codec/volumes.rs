@@ -1,6 +1,6 @@
 //! The volumes of instances, to protobuf and back.
 
-use model::volumes::{GroupVolumes, Holding, SetAside, VolumeRef, VolumeReport, Volumes};
+use model::volumes::{Consent, GroupVolumes, Holding, SetAside, VolumeRef, VolumeReport, Volumes};
 use model::{Generation, InstanceRef, Revision};
 
 use super::Corrupt;
@@ -67,9 +67,11 @@ pub(super) fn from_reports(it: pb::ReportVolumes) -> Result<GroupVolumes, Corrup
 
 /// None without any record, as below feature level 5.
 pub(super) fn state(it: &Volumes) -> Option<pb::Volumes> {
-    let consents = it.expendable.iter().flat_map(|(instance, names)| {
-        names.iter().map(|name| pb::VolumeRef { instance: Some(member(instance)), name: name.clone() })
-    });
+    let consent = |(instance, it): (&InstanceRef, &Consent)| pb::Consent {
+        instance: Some(member(instance)),
+        volumes: it.volumes.iter().cloned().collect(),
+        rollout_to: it.rollout_to.map(|it| it.0),
+    };
     let set_aside = |(instance, it): (&InstanceRef, &SetAside)| pb::SetAside {
         instance: Some(member(instance)),
         slot: Some(slot(&it.slot)),
@@ -81,7 +83,7 @@ pub(super) fn state(it: &Volumes) -> Option<pb::Volumes> {
         reporting: it.reporting.iter().map(|it| it.0).collect(),
         holders: it.holders.iter().map(|(instance, it)| holding(instance, it)).collect(),
         presumed: it.presumed.iter().map(member).collect(),
-        expendable: consents.collect(),
+        expendable: it.expendable.iter().map(consent).collect(),
         set_aside: it.set_aside.iter().map(set_aside).collect(),
     })
 }
@@ -97,15 +99,16 @@ pub(super) fn from_state(read: Option<pb::Volumes>) -> Result<Volumes, Corrupt> 
         };
         Ok((from_instance(it.instance)?, former))
     };
-    let mut volumes = Volumes {
+    let consent = |it: pb::Consent| {
+        let consent =
+            Consent { volumes: it.volumes.into_iter().collect(), rollout_to: it.rollout_to.map(Revision) };
+        Ok((from_instance(it.instance)?, consent))
+    };
+    Ok(Volumes {
         reporting: read.reporting.into_iter().map(Revision).collect(),
         holders: read.holders.into_iter().map(from_holding).collect::<Result<_, _>>()?,
         presumed: read.presumed.into_iter().map(from_member).collect(),
-        expendable: Default::default(),
+        expendable: read.expendable.into_iter().map(consent).collect::<Result<_, Corrupt>>()?,
         set_aside: read.set_aside.into_iter().map(set_aside).collect::<Result<_, Corrupt>>()?,
-    };
-    for VolumeRef { instance, name } in from_references(read.expendable)? {
-        volumes.expendable.entry(instance).or_default().insert(name);
-    }
-    Ok(volumes)
+    })
 }

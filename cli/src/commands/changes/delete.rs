@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use api::{Client, proto as pb};
 use clap::Args;
 use model::ObjectKey;
+use model::problem::excerpt;
 use serde_json::{Value, json};
 
 use super::deletion::{start, until_gone};
@@ -73,7 +74,13 @@ pub(crate) async fn run(args: DeleteArgs, global: &Global) -> Result<u8, Failure
     let names = Vec::from_iter(keys.iter().map(ObjectKey::path)).join(", ");
     let effect = match args.orphan {
         true => format!("This stops managing {names}"),
-        false => format!("This deletes {names}, and destroys their instances and resources with all data"),
+        false => {
+            let losses =
+                Vec::from_iter(plan(&client, &keys, false).await?.into_iter().flat_map(|it| it.data_loss));
+            let named =
+                if losses.is_empty() { String::new() } else { format!(" ({})", excerpt(&losses.join(", "))) };
+            format!("This deletes {names}, and destroys their instances and resources with all data{named}")
+        }
     };
     confirm(args.yes, &effect, if keys.len() == 1 { &keys[0].name } else { "delete" }).await?;
     start(&client, &keys, args.orphan).await?;
@@ -90,13 +97,17 @@ pub(crate) async fn run(args: DeleteArgs, global: &Global) -> Result<u8, Failure
     output::done(global.output, &format!("{names}: {state}")).map(|()| 0)
 }
 
-async fn preview(client: &Client, keys: &[ObjectKey], orphan: bool, global: &Global) -> Result<(), Failure> {
+async fn plan(client: &Client, keys: &[ObjectKey], orphan: bool) -> Result<Vec<pb::PrunedObject>, Failure> {
     let request = pb::DeleteObjectsRequest {
         names: keys.iter().map(ObjectKey::path).collect(),
         orphan,
         ..Default::default()
     };
-    let mut items = client.call(async |c| c.objects().plan_delete(request.clone()).await).await?.items;
+    Ok(client.call(async |c| c.objects().plan_delete(request.clone()).await).await?.items)
+}
+
+async fn preview(client: &Client, keys: &[ObjectKey], orphan: bool, global: &Global) -> Result<(), Failure> {
+    let mut items = plan(client, keys, orphan).await?;
     items.iter_mut().filter(|_| orphan).for_each(|it| (it.instances, it.data_loss) = (0, Vec::new()));
     let as_json =
         |it: &pb::PrunedObject| json!({"name": it.name, "instances": it.instances, "dataLoss": it.data_loss});

@@ -27,8 +27,22 @@ const OVERDUE_AFTER: Millis = Millis::seconds(8 * 24 * 3600);
 
 /// When the oldest member that a rollout may replace was created.
 fn oldest(group: &GroupView) -> Option<Timestamp> {
-    let stays = |it| group.state.care.mark(it).protected || group.state.keeps_volumes_on(it);
-    group.members().filter(|it| !stays(&it.instance)).map(|it| it.since).min()
+    group.members().filter(|it| !group.state.care.mark(&it.instance).protected).map(|it| it.since).min()
+}
+
+/// A renewal would leave a member with volumes due to be destroyed, and its rollout stalled.
+fn held_by_volumes(group: &GroupState) -> Option<Problem> {
+    let holder = group.members().find(|it| group.keeps_volumes_on(it) && !group.care.mark(it).protected)?;
+    Some(Problem {
+        message: format!(
+            "the machines of group `{}` are older than MaxAge and are not replaced, because {} holds {}; protect that \
+             machine, so that only the others are replaced",
+            group.spec.id,
+            holder.id,
+            group.volumes.describe(holder)
+        ),
+        next: format!("infrakit instance protect {}", holder.id),
+    })
 }
 
 /// The newest image may be broken, so a renewal that has not succeeded stops all others until an operator acts.
@@ -166,14 +180,16 @@ impl Renewal {
         let mut due = Vec::from_iter(groups.iter().filter_map(|(it, age)| Some((oldest(it)? + (*age)?, it))));
         due.retain(|(at, _)| *at <= now);
         due.sort_by_key(|(at, _)| *at);
+        let held = due.iter().find_map(|(_, it)| held_by_volumes(&it.state));
+        due.retain(|(_, it)| held_by_volumes(&it.state).is_none());
         // The state machine refuses to restart the only manager's machine in place, which must not hold the other pools.
         let control_plane = &groups.first()?.0;
         let is_alone =
             |it: &GroupView| it.state.spec.id == control_plane.state.spec.id && it.state.has_no_successor();
-        let irreplaceable = due.extract_if(.., |(_, it)| is_alone(it)).next().map(|_| Problem {
+        let obstacle = due.extract_if(.., |(_, it)| is_alone(it)).next().map(|_| Problem {
         message: "MaxAge cannot replace the only control-plane machine; add a spare host, or set ControlPlane.MaxAge to never".to_owned(),
         next: String::new(),
-    });
+        }).or(held);
         let is_quiet = is_steady(control_plane) && !groups.iter().any(|(it, _)| is_rolling(&it.state));
         let may_begin = |it: &GroupView| {
             is_quiet
@@ -182,11 +198,11 @@ impl Renewal {
                 && it.state.spec.updating.windows.open_next(now).is_none()
         };
         if let Some((_, group)) = due.iter().find(|(_, it)| may_begin(it)) {
-            return self.start(&group.state, context).or(irreplaceable);
+            return self.start(&group.state, context).or(obstacle);
         }
         let since = |at: Timestamp| now.since(at.max(context.object.committed_at));
         let Some((_, late)) = due.iter().find(|(at, _)| since(*at) > OVERDUE_AFTER) else {
-            return irreplaceable;
+            return obstacle;
         };
         let id = &late.state.spec.id;
         Some(Problem {

@@ -86,8 +86,7 @@ impl<W: World> Reconciler<W> {
         }
         let description = work.seen.clone().unwrap_or_else(|| work.described(&instance.id));
         let has_served = group.occupied(instance).is_some_and(|it| it.health.is_settled());
-        let may_lose_anything =
-            group.volumes.expendable.get(instance).is_some_and(|it| it.contains(UNREPORTED));
+        let may_lose_anything = group.volumes.is_expendable(instance, UNREPORTED);
         Some(FinalCheck {
             inspection: Inspection::of_instance(
                 group,
@@ -112,7 +111,10 @@ impl FinalCheck {
         if let Err(error) = answer
             && self.needs_answer
         {
-            return Err(format!("cannot tell whether {} holds volumes: {error}", self.instance));
+            return Err(format!(
+                "cannot tell whether {} holds volumes: {error}; `infrakit instance destroy --allow-data-loss` does not wait for that",
+                self.instance
+            ));
         }
         match shared.replica.published().state.group(&work.group) {
             Some(group) if group.volumes_forbid(&self.instance, self.reason) => {

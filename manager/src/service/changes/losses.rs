@@ -12,12 +12,13 @@ use crate::service::Service;
 use crate::service::volumes::Losses;
 use crate::world::World;
 
-/// The volumes that are due to be destroyed after a change.
+/// The volumes that a change destroys if it has the consent.
 #[derive(Default)]
 pub(super) struct Endangered {
-    pub(super) all: Losses,
-    /// Those that were not due before. The others do not refuse the change, so that a pipeline can apply an unchanged file.
-    pub(super) new: Losses,
+    pub(super) volumes: Losses,
+    /// False if an earlier change is already waiting for all of them. They then do not refuse this one, so that a pipeline can apply
+    /// an unchanged file. Nor are they part of a consent that this change needs for anything else.
+    pub(super) are_new: bool,
 }
 
 impl Service {
@@ -38,20 +39,30 @@ impl Service {
         groups: &[Declaration],
         asks_plugins: bool,
     ) -> Endangered {
-        let mut endangered = Endangered::default();
+        let mut new = Losses::default();
+        let mut awaited = Losses::default();
         for Declaration { spec: Spec::Group(spec), .. } in groups {
             let Some(stored) = state.group(&spec.id).filter(|_| !spec.discards_data) else { continue };
-            let before = self.destroyed(stored, &stored.spec, asks_plugins).await;
             // The new spec decides whether the volumes count.
-            let group = GroupState {
+            let mut group = GroupState {
                 spec: Arc::new(GroupSpec { discards_data: false, ..(*stored.spec).clone() }),
                 ..(**stored).clone()
             };
+            let before = if stored.target_for(spec) == Some(stored.target) {
+                self.destroyed(stored, &stored.spec, asks_plugins).await
+            } else {
+                // The consents for a rollout end with it.
+                let consents = group.volumes.expendable.clone().into_iter();
+                group.volumes.expendable = consents.filter(|(_, it)| it.rollout_to.is_none()).collect();
+                let removed = stored.endangered().into_iter().filter(|(_, it)| *it == Danger::Removed);
+                removed.map(|(instance, _)| instance).collect()
+            };
             let after = self.destroyed(&group, spec, asks_plugins).await;
-            endangered.new.extend(Losses::of(&group, after.difference(&before).copied()));
-            endangered.all.extend(Losses::of(&group, after));
+            new.extend(Losses::of(&group, after.difference(&before).copied()));
+            awaited.extend(Losses::of(&group, after));
         }
-        endangered
+        let are_new = !new.is_empty();
+        Endangered { volumes: if are_new { new } else { awaited }, are_new }
     }
 
     /// The instances with volumes that the spec destroys, as opposed to updating them in place.
@@ -91,7 +102,7 @@ pub(super) fn with_consent(state: &Arc<State>, losses: &Losses) -> Arc<State> {
     let mut state = state.clone();
     for (group, volume) in losses.by_group() {
         if let Some(group) = Arc::make_mut(&mut state).groups.get_mut(group).map(Arc::make_mut) {
-            group.volumes.expendable.entry(volume.instance.clone()).or_default().insert(volume.name.clone());
+            group.volumes.accept_loss(volume);
         }
     }
     state

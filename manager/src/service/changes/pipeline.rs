@@ -39,7 +39,7 @@ impl Service {
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
         groups.planned.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
         for planned in &mut groups.planned {
-            planned.volumes = checked.endangered.all.shown(&planned.group);
+            planned.volumes = checked.endangered.volumes.shown(&planned.group);
             planned.data_loss +=
                 BTreeSet::from_iter(planned.volumes.iter().map(|it| &it.instance)).len() as u32;
         }
@@ -80,10 +80,19 @@ impl Service {
         if let Some(expected) = &if_pruned {
             saved::check_pruned(expected, &checked.pruned.clone().unwrap_or_default())?;
         }
+        let other_loss = check_keeps_data(&checked).err();
         if !allows_data_loss {
-            check_keeps_data(&checked)?;
             // A repeated request gets its first answer.
-            std::mem::take(&mut checked.endangered).new.check(is_done(&before.state, id)?)?;
+            let is_accepted = !checked.endangered.are_new || is_done(&before.state, id)?;
+            match (checked.endangered.volumes.check(is_accepted), &other_loss) {
+                (Err(error), Some(other)) => return Err(error.cause(other.what.clone())),
+                (Ok(()), Some(other)) => return Err(other.clone()),
+                (result, None) => result?,
+            }
+        }
+        // A consent covers only what the refusal would have named.
+        if !allows_data_loss || other_loss.is_some() && !checked.endangered.are_new {
+            checked.endangered = Default::default();
         }
         checked.prune.iter_mut().for_each(|it| it.allow_data_loss = allows_data_loss);
         checked.groups.iter_mut().for_each(|it| it.allow_data_loss &= allows_data_loss);
@@ -129,7 +138,10 @@ impl Service {
             origin: set.origin,
             pruned: set.prunes.then(|| prune::describe(state, &keys)),
             prune: (!keys.is_empty()).then_some(PruneRequest { keys, allow_data_loss: true }),
-            base: Published { state: losses::with_consent(&before.state, &endangered.all), ..before.clone() },
+            base: Published {
+                state: losses::with_consent(&before.state, &endangered.volumes),
+                ..before.clone()
+            },
             endangered,
             takeovers: pb::TakeoverPlan {
                 items: [renames::describe(&renames), importer.planned].concat(),
@@ -161,7 +173,7 @@ impl Service {
         // The objects may have more claims now.
         checked.base.state = losses::with_consent(
             &Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() }),
-            &checked.endangered.all,
+            &checked.endangered.volumes,
         );
         let keys = checked.prune.iter().flat_map(|it| &it.keys);
         for (item, (key, _)) in checked.pruned.iter_mut().flat_map(|it| &mut it.items).zip(keys) {
@@ -187,7 +199,7 @@ impl Service {
     ) -> Result<pb::ObjectsApplied, Error> {
         let (warnings, began) = (self.group_warnings(&checked).await, SystemTime::now());
         let summaries = Vec::from_iter(checked.groups.iter().map(|it| self.summary(&checked.base, it)));
-        let change = checked.change().losing(checked.endangered.all.references());
+        let change = checked.change().losing(checked.endangered.volumes.references());
         let answer = match if_version {
             Some((group, version)) => self.propose_if_version(by, group, version, vec![change]).await?,
             None => self.propose(id, by, change).await?,
@@ -200,7 +212,7 @@ impl Service {
             (self.commit_reply(by, began, &list, summaries), self.replica.published().state);
         groups.committed.iter_mut().zip(waits).for_each(|(it, waits)| it.waits = waits.unwrap_or_default());
         groups.committed.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
-        endangered.all.warn_in(&mut groups);
+        endangered.volumes.warn_in(&mut groups);
         for (change, object) in changes.iter_mut().zip(&objects) {
             change.revision = after.revisions.get(&object.spec.key).map_or(0, |it| it.0);
         }

@@ -79,7 +79,9 @@ impl Service {
             let is_planned = |it: &&pb::Volume| {
                 planned.volumes.iter().any(|known| (&known.instance, &known.name) == (&it.instance, &it.name))
             };
-            if let Some(new) = change.endangered.all.shown(&planned.group).iter().find(|it| !is_planned(it)) {
+            if let Some(new) =
+                change.endangered.volumes.shown(&planned.group).iter().find(|it| !is_planned(it))
+            {
                 let cause =
                     format!("it now destroys {} on {}, which the plan does not name", new.name, new.instance);
                 return Err(outdated(&format!("group `{}`", planned.group), cause));

@@ -183,9 +183,11 @@ impl<'a> Planner<'a> {
         let said = view.said_gone.contains(&instance.id) && (!many || self.observed.missing.len() == 1);
         // A member that is to be destroyed anyway gets the default.
         let stays = self.group.lifecycle == Lifecycle::Managed && self.group.wants(slot);
-        let named = matches!(slot, Slot::Logical(_));
-        let lasts =
-            if stays { self.group.spec.healing.absence(named) } else { Healing::default().absence(named) };
+        // A successor could not take over a worker's volumes. A quorum must not wait for that reason.
+        let is_unique =
+            matches!(slot, Slot::Logical(_)) || stays && self.keeps_volumes(instance) && !self.is_quorum();
+        let healing = if stays { self.group.spec.healing } else { Healing::default() };
+        let lasts = healing.absence(is_unique);
         let late = view.taken_at.since(absence.first) < lasts;
         if late && !said {
             self.wake(absence.first + lasts);

@@ -396,11 +396,12 @@ impl<'a> Planner<'a> {
 
     /// Replaces a member with the template for healing: start-first where the group can surge, stop-first otherwise.
     fn replace(&mut self, member: &RunningMember<'a>) {
-        let stays = self.keeps_its_slot(member.instance) || self.removal_of(member, true).is_none();
+        let removal = self.removal_of(member, false);
+        let stays =
+            self.keeps_its_slot(member.instance) || removal.or(self.removal_of(member, true)).is_none();
         if stays && self.must_stay(member.instance) || self.is_backing_off(member.slot) {
             return;
         }
-        let removal = self.removal_of(member, false);
         let (may, template) = (self.group.disruption(&self.observed.bounds), self.group.fill_template());
         let serves = (member.is_ready() || self.may_serve(member)) && !self.is_to_be_drained(member.instance);
         let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
@@ -415,8 +416,9 @@ impl<'a> Planner<'a> {
             let above = self.surge_in_use() + begun;
             // A rollout, or a load balancer that does not answer, can hold the surge for hours. A member that does not serve need not
             // wait for that.
-            let is_held =
-                !self.group.remedies_now() || self.observed.held.keys().any(|it| self.is_scaled_away(it));
+            let is_held = !self.group.remedies_now()
+                || self.observed.held.keys().any(|it| self.is_scaled_away(it))
+                || self.volumes_hold_surge();
             // In a quorum, the replacement that holds the surge may itself be waiting for this member. Without a majority, however, the
             // member's return may be the only way to regain one.
             let has_majority = self.group.roster.ready() * 2 > self.group.desired();

@@ -20,6 +20,7 @@ mod resize;
 mod restore;
 mod rollout;
 mod tombstones;
+mod volumes;
 mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -285,8 +286,8 @@ impl Story {
                 };
                 Outcome::Done(instance)
             }
-            Task::Destroy { instance, .. } => {
-                self.provider.retain(|(id, ..)| *id != instance.id);
+            Task::Destroy { instance, reason, .. } => {
+                self.provider.retain(|(id, ..)| *id != instance.id || reason.preserves());
                 Outcome::Done(instance.id.clone())
             }
             Task::Label { instance, .. } => {

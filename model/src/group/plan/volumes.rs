@@ -54,12 +54,18 @@ impl Planner<'_> {
     }
 
     /// Whether the machine of a manager is restarted before it is replaced. That is worth a short absence only for its volumes, and
-    /// only while all other members work.
+    /// only while the other members keep the quorum.
     pub(super) fn may_restart_voter(&self, member: &RunningMember<'_>) -> bool {
         self.keeps_volumes(member.instance)
             && self.retires_managers()
             && !self.lacks_a_voter(member.instance)
+            && self.group.desired() >= 3
             && self.group.roster.ready() + 1 >= self.group.desired()
+    }
+
+    /// Whether an instance above the size stays because of its volumes, which only an operator can end.
+    pub(super) fn volumes_hold_surge(&self) -> bool {
+        self.held_surplus > 0 || self.running.iter().any(|it| it.incoming && self.keeps_volumes(it.instance))
     }
 
     /// Checks the health of the instances that were set aside, and takes back those that have recovered.
