@@ -54,6 +54,10 @@ class Host:
     def has(self, path):
         return self.sh(f"[ ! -e '{path}' ] || echo yes") == "yes"
 
+    def is_on(self):
+        state = run("runc", "--root", str(STATE / "runc"), "state", f"{STATE.name}-{self.id}")
+        return json.loads(state)["status"] == "running"
+
     def power_cycle(self):
         run(MACHINE, "start", self.id, self.address)
         until(f"{self.name} has booted", lambda: self.sh("systemctl is-active multi-user.target"), 120)

@@ -68,12 +68,17 @@ def test_an_installation_removes_no_package(scratch_host, tmp_path):
 
 
 @pytest.mark.parametrize("is_needed", [False, True])
-def test_docker_and_its_data_stay_if_a_later_package_needs_them(scratch_host, tmp_path, is_needed):
+def test_volumes_always_stay_and_docker_only_if_a_later_package_needs_it(scratch_host, tmp_path, is_needed):
     host = scratch_host
     with member(tmp_path, host, "swarm"):
-        host.sh(f"{docker_step()}; docker volume create own")
+        host.sh(f"{docker_step()}; docker volume create --label a=b own; echo row >/var/lib/docker/volumes/own/_data/rows")
         host.sh(build_package("own", "Depends: docker.io" if is_needed else ""))
-    assert host.has("/usr/sbin/dockerd") == host.has("/var/lib/docker/volumes/own") == is_needed
+    assert host.has("/usr/sbin/dockerd") == host.has("/var/lib/docker/network") == is_needed
+    with member(tmp_path, host, "swarm"):
+        host.sh(docker_step())
+        assert host.sh("cat $(docker volume ls -f label=a=b --format '{{.Mountpoint}}')/rows") == "row"
+    assert host.has("/var/lib/docker/network") == is_needed
+    assert host.sh("cat /var/lib/docker/volumes/own/_data/rows") == "row"
 
 
 def test_an_engine_keeps_its_data_directory_and_gets_its_settings_back(scratch_host, tmp_path):

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use model::tags::Tags;
 use model::{InstanceId, Millis};
-use spi::Error;
+use spi::{Class, Error};
 
+use crate::failure::HostFailure;
 use crate::host::Host;
 use crate::record::{Claim, ClaimPhase, HostRecord};
 
@@ -145,6 +146,22 @@ impl Fleet {
         let (at, mut claim) = self.member(id)?;
         claim.tags.extend(labels);
         self.change(at, claim).await
+    }
+
+    /// Begins the restart of a member's host. The managers do not repeat a restart whose outcome is unknown, so the error is
+    /// [`Class::Unsure`] only if the request was sent.
+    pub(crate) async fn restart(&mut self, id: &InstanceId) -> Result<(), Error> {
+        let (at, _) = self.member(id)?;
+        let host = &mut self.hosts[at];
+        if let Some(problem) = host.problem() {
+            return Err(Error::new(Class::Unavailable, problem));
+        }
+        let version = host.report.record.version.to_string();
+        host.call(&["restart", &version]).await.map(drop).map_err(|failure| {
+            let class =
+                if matches!(failure, HostFailure::Command(_)) { Class::Internal } else { Class::Unsure };
+            Error::new(class, format!("host `{}`: {failure}", host.declared.name))
+        })
     }
 
     /// Takes the next step of a member's destruction. Returns whether the member is gone.

@@ -25,6 +25,7 @@ pub(crate) struct HostReport {
     /// Why a free host cannot be claimed.
     pub(crate) obstacle: Option<String>,
     pub(crate) boot_exit_code: Option<i64>,
+    pub(crate) is_restarting: bool,
     pub(crate) is_reset: bool,
     pub(crate) reset_error: Option<String>,
     /// By the names of their hosts.
@@ -172,6 +173,7 @@ fn parse(name: &str, text: &str) -> Result<HostReport, HostFailure> {
             "copy" => report.copies.extend(HostRecord::from_line(value).map(|it| (it.host.clone(), it))),
             "obstacle" => report.obstacle = Some(message(value)),
             "boot-exit" => report.boot_exit_code = value.parse().ok(),
+            "restarting" => report.is_restarting = true,
             "reset-exit" => report.is_reset = value == "0",
             "reset-error" => report.reset_error = Some(message(value)),
             _ => {}

@@ -6,6 +6,8 @@
 #   member/   the scripts and the log of the current claim, and the host's state before it
 state=/var/lib/infrakit-ssh
 member=$state/member
+# This directory is empty after a reboot.
+runtime=/run/infrakit-ssh
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin
 
 # Locks the state until the request ends, and sets `record`, `version` and `job`.
@@ -54,7 +56,8 @@ obstacle() {
         /var/lib/etcd/{,*/}member /var/lib/rancher/{k3s,rke2}/{agent,server/db} /var/lib/k0s/bin /var/snap/microk8s/current \
         /var/lib/infrakit{,-boot}/*; do
         [ -e "$path" ] || continue
-        echo "obstacle it already belongs to a cluster, because $path exists; remove it from that cluster, or from the hosts file"
+        echo "obstacle it already belongs to a cluster, because $path exists; remove it from the hosts file," \
+            "or first back up that cluster, which loses its services and secrets when its last manager leaves"
         return
     done
 }
@@ -62,7 +65,7 @@ obstacle() {
 # Runs a job in a unit, which outlives the session. systemd refuses a second unit of one name.
 start_job() { # options of systemd-run
     # The job may be reading the old file.
-    { declare -p state member; declare -f; echo "run_$job"; } >$state/new
+    { declare -p state member runtime; declare -f; echo "run_$job"; } >$state/new
     mv "$state/new" "$member/$job.job"
     systemd-run --quiet --collect --no-block --unit "infrakit-ssh-$job" --uid root "$@" bash "$member/$job.job" 2>"$member/error" ||
         [ -e "/run/systemd/transient/infrakit-ssh-$job.service" ] || { cat "$member/error"; return 1; }
@@ -94,7 +97,10 @@ resume() {
         free)
             [ ! -e $member ] || rm -rf --one-file-system $member
             obstacle ;;
-        boot) [ ! -s $member/boot ] || start_job --remain-after-exit -p TimeoutStopSec=10 ;;
+        boot)
+            # A reboot that has not happened in this time has failed.
+            [[ ! -e $runtime/restarting || -z $(find $runtime/restarting -mmin -10) ]] || echo "restarting true"
+            [ ! -s $member/boot ] || start_job --remain-after-exit -p TimeoutStopSec=10 ;;
         reset)
             if [ "${status:-0}" != 0 ]; then echo "reset-error exit status $status: $(<$member/reset.error)"; fi
             if [[ -z $status || $status != 0 && -z $(find $member/reset.exit -newermt '10 seconds ago') ]]; then
@@ -132,6 +138,32 @@ swap() { # expected version, record, boot script, reset script
     write_durably $state/record "$2"
     read_record
     resume
+}
+
+# Starts the container runtime and the kubelet if they are merely stopped. Otherwise, or if they do not start, it reboots the host.
+run_restart() {
+    local unit stopped=()
+    for unit in containerd docker kubelet; do
+        systemctl -q is-enabled $unit 2>/dev/null || continue
+        case $(systemctl is-active $unit) in inactive | failed) stopped+=("$unit") ;; esac
+    done
+    if [ ${#stopped[@]} -gt 0 ]; then
+        echo "infrakit: starting ${stopped[*]}"
+        systemctl reset-failed "${stopped[@]}" docker.socket 2>/dev/null
+        if timeout 120 systemctl start "${stopped[@]}"; then rm $runtime/restarting; return; fi
+    fi
+    echo "infrakit: rebooting"
+    # The leader may run on this host, and has to record the restart, or its successor would repeat it.
+    sleep 3
+    systemctl reboot --ignore-inhibitors
+} >>$member/log 2>&1
+
+restart() { # expected version
+    lock
+    [[ $version = "$1" && $job = boot ]] || { echo "the host's claim has changed"; return 1; }
+    mkdir -p $runtime
+    touch $runtime/restarting
+    job=restart start_job || { rm $runtime/restarting; return 1; }
 }
 
 store_copies() { # records

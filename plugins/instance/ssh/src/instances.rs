@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use kit::operations::deadline;
 use model::tags::Tags;
 use model::{Description, InstanceId, Opaque};
-use spi::{Call, Error, Finding, InstanceSpec, Instances, LogChunk, Preflight};
+use spi::{Call, Class, Error, Finding, InstanceSpec, Instances, LogChunk, Preflight};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
 
@@ -98,6 +98,14 @@ impl Instances for SshInstances {
             tokio::time::sleep(RESET_POLL_INTERVAL).await;
         }
         Err(still_running(&format!("the reset of `{id}`")))
+    }
+
+    async fn restart(&self, id: &InstanceId) -> Result<(), Error> {
+        let id = id.clone();
+        let until = deadline(&Call::default());
+        let surveyed = self.with_quorum(until).await;
+        let mut fleet = surveyed.map_err(|it| Error::new(Class::Unavailable, it.message))?;
+        detached(until, async move { fleet.restart(&id).await }).await?
     }
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {

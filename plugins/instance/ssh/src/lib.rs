@@ -64,6 +64,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         .with_instances("", instances.clone())
         .with_preflight(instances)
         .knowing_tokens()
+        .restarting()
         .listing_within(model::Millis(0))
         .with_logs())
 }

@@ -20,6 +20,7 @@ pub(crate) fn describe(fleet: &Fleet, with_properties: bool) -> Vec<Description>
         if spares.iter().all(|it| fleet.hosts[*it].declared.pool != host.pool) {
             tags.entry(tags::EXCLUSIVE.to_owned()).or_insert_with(|| "true".to_owned());
         }
+        tags.insert(tags::KEEPS_VOLUMES.to_owned(), "true".to_owned());
         let mut properties = serde_json::json!({"Host": host.name, "Pool": host.pool});
         Location::new(host.private_address.iter().chain([&host.address]), &host.zone).add_to(&mut properties);
         Description {
@@ -53,6 +54,7 @@ fn state(host: &Host, claim: &Claim) -> InstanceState {
     let (status, exit_code, message) = match host.report.boot_exit_code {
         _ if !host.answers() => (RunStatus::Unknown, None, ""),
         _ if claim.phase != ClaimPhase::InUse => (RunStatus::Stopped, None, "its host is being reset"),
+        _ if host.report.is_restarting => (RunStatus::Unknown, None, "its host is restarting"),
         None | Some(0) => (RunStatus::Running, None, ""),
         code => (RunStatus::Failed, code, "its boot script failed; see `infrakit logs`"),
     };

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2016 # host.sh sets the variables. Other programs expand the quoted ones.
 # Undoes what the built-in flavors and the boot service install. Something is removed only if this file names it, and the host lacked
-# it at the claim. Every step can be repeated, because a reset starts again after a failure or a reboot.
+# it at the claim. Volumes are never removed. Every step can be repeated, because a reset starts again after a failure or a reboot.
 
 # Sets `paths`, `units`, `packages` and `links` to what a part installs.
 select_part() {
@@ -25,6 +25,11 @@ select_part() {
     for unit in "${units[@]}"; do paths+=(/etc/systemd/system/{"$unit".service{,.d},multi-user.target.wants/"$unit".service}); done
 }
 
+# Docker's images, containers and state. Anything else in its directory may be a user's data, such as `volumes` or a `data-root`.
+docker_state() {
+    printf '%s\n' /var/lib/docker/{buildkit,containerd,containers,engine-id,fuse-overlayfs,image,network,overlay2,rootfs,runtimes,swarm,tmp,trust,vfs}
+}
+
 has() { command -v "$1" >/dev/null; }
 had() { grep -qxF -- "$2" "$member/before/$1"; } # list, entry
 only_new() { grep -vxFf "$member/before/$1" || [ $? = 1 ]; }
@@ -41,10 +46,13 @@ record_baseline() {
         for path in "${paths[@]}"; do [[ ! -e $path && ! -L $path ]] || find -H "$path" -xdev -print0; done
     done >"$before/paths"
     # A runtime's data is too large to list, so all of it stays if there was any.
-    for path in /var/lib/{docker,containerd}; do
-        if [ -e "$path" ]; then printf '%s\0' "$path"{,/lost+found} >>"$before/paths"; fi
-        [ ! -e "$path" ] || find -H "$path" -mindepth 1 ! -name lost+found -printf '%H\n' -quit
-    done >"$before/data"
+    [ ! -e /var/lib/docker ] || printf '%s\0' /var/lib/docker >>"$before/paths"
+    path=/var/lib/containerd
+    if [ -e $path ]; then
+        printf '%s\0' $path{,/lost+found} >>"$before/paths"
+        find -H $path -mindepth 1 ! -name lost+found -printf '%H\n' -quit
+    fi >"$before/data"
+    for path in $(docker_state); do [ ! -e "$path" ] || echo /var/lib/docker; done >>"$before/data"
     for path in /etc/{docker/daemon.json,containerd/{config,certs.d/*/hosts}.toml,modules-load.d/kubernetes.conf,fstab,hosts} \
         /etc/systemd/system/kubelet.service.d/10-kubeadm.conf; do
         [ ! -e "$path" ] || cp -p --parents "$path" "$before"
@@ -115,6 +123,18 @@ installed_parts() {
     cat "$member/parts"
 }
 
+remove_docker_state() {
+    local path volumes=/var/lib/docker/volumes
+    for path in $(docker_state); do remove_new "$path"; done
+    # Without a volume, only their index is left.
+    if [[ -d $volumes && -z $(find -H $volumes -mindepth 1 ! -name metadata.db ! -name backingFsBlockDev -print -quit) ]]; then
+        rm -f $volumes/{metadata.db,backingFsBlockDev}
+    fi
+    for path in /var/lib/docker{/plugins{/storage{/ingest,},/tmp,},/volumes,}; do
+        grep -qzxF "$path" "$member/before/paths" || rmdir "$path" 2>/dev/null || :
+    done
+}
+
 leave_swarm() {
     local root
     root=$(docker_root)
@@ -128,7 +148,7 @@ leave_swarm() {
         had links docker_gwbridge || timeout 60 docker network rm docker_gwbridge 2>/dev/null || :
     else
         stop_units docker.socket docker
-        had data /var/lib/docker || remove_new /var/lib/docker
+        had data /var/lib/docker || remove_docker_state
         links+='|docker0'
     fi
     restore "$member/before/etc/docker/daemon.json"

@@ -25,5 +25,5 @@ redeploy() { kube rollout restart deployment infrakit-drill; }
 has_replicas() { kube rollout status --watch=false deployment infrakit-drill | grep -q successfully; }
 write() { kube create configmap "infrakit-drill-$1"; }
 written() { kube get configmaps --output name; }
-stop_node() { systemctl stop kubelet; }
-break_node() { systemctl -q disable kubelet; sync -f /etc; stop_node; }
+break_host() { break_node; }
+break_node() { systemctl -q disable kubelet; sync -f /etc; systemctl stop kubelet; }

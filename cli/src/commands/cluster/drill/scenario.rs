@@ -237,8 +237,8 @@ impl<'a> Scenario<'a> {
         let file = self.file;
         let (worker, jump) =
             (self.machines(self.pool()).await.remove(0), self.machines(&file.cluster.control_plane).await);
-        // A reboot must not help. An existing host is never rebooted for its health, and has to stay usable.
-        let fault = if file.blueprint.features().hosts { "stop_node" } else { "break_node" };
+        // A reboot must not help. An existing host has to be usable after its reset.
+        let fault = if file.blueprint.features().hosts { "break_host" } else { "break_node" };
         file.logins().remote(&worker, jump.first())?.run(&self.workload.script(fault)).await?;
         let began = Instant::now();
         self.until_groups("the managers notice the dead worker", |_, it| !is_ready(it, &worker)).await;

@@ -10,5 +10,5 @@ redeploy() { engine service rm infrakit-drill && deploy "$1"; }
 has_replicas() { [ "$(engine service ps --filter desired-state=running --format '{{.CurrentState}}' infrakit-drill | grep -c ^Running)" = 2 ]; }
 write() { echo "$1" | engine config create "infrakit-drill-$1" -; }
 written() { engine config ls --format '{{.Name}}'; }
-stop_node() { systemctl stop docker.socket docker; }
-break_node() { systemctl -q mask docker; sync -f /etc; stop_node; }
+break_host() { docker swarm leave --force; }
+break_node() { systemctl -q mask docker; sync -f /etc; systemctl stop docker.socket docker; }
