@@ -94,8 +94,7 @@ impl Service {
                 Error::new(Code::Conflict, format!("flavor `{flavor}` does not support draining a member"))
                     .cause(error.to_string())
                     .remedy(
-                        "use `infrakit instance ignore` to suspend healing while you work on the member, \
-                         or `infrakit instance replace` to replace it; nothing was changed",
+                        "use `infrakit instance ignore` to suspend healing while you work on the member; nothing was changed",
                     )
             })?;
         }
@@ -165,7 +164,7 @@ impl Service {
         }
         Err(Error::new(Code::Conflict, format!("plugin `{plugin}` cannot restart instances"))
             .cause("the plugin does not implement Restart/0.1.0")
-            .remedy("replace the member with `infrakit instance replace` instead; nothing was changed"))
+            .remedy("run `infrakit instance drain`, reboot the machine yourself, and run `infrakit instance activate`; nothing was changed"))
     }
 }
 

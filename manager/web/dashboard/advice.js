@@ -16,7 +16,7 @@ export const EFFECTS = {
   "rollout promote": "The canaries are approved, and the remaining members are replaced.",
   "rollout resume": "The rollout continues, and its failure count starts again at zero.",
   "instance activate": "The drained member returns to service.",
-  "instance replace": "The member's instance is destroyed, and a new instance takes its slot.",
+  "instance replace": "The member's instance is destroyed with the data on its disks, and a new instance takes its slot.",
   "instance unprotect": "Rollouts, scale-in and healing may destroy the member again.",
 };
 

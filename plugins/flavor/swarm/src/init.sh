@@ -43,13 +43,14 @@ install_engine() {
 [ "$(id -u)" = 0 ] || fail "the Swarm boot script must run as root"
 has awk || fail "awk is required to add labels to the Docker Engine configuration: install it in the machine image"
 
+to_move="to move it, run docker swarm leave --force on it; on a Swarm's last manager, that deletes all services and secrets"
 member() { [ "$(engine '{{.Swarm.LocalNodeState}}')" = active ]; }
 if docker --version 2>/dev/null | grep -qE '^Docker version (0|1\.([0-9]|1[01]))\.'; then
   fail "Docker Engine is too old: upgrade it to 1.12 or later, which Swarm requires"
 fi
 # Its labels say for which Swarm it was made; the first node of a Swarm could not know that.
 if member && ! labels | grep -qF -e "infrakit_link_context=swarm::${CLUSTER:-?}::" -e 'infrakit_link_context=swarm::?::'; then
-  fail "this machine is already a node of another Swarm: to move it, run docker swarm leave --force on it"
+  fail "this machine is already a node of another Swarm: $to_move"
 fi
 
 # The labels say which machine the node is. They are in place before the engine starts or joins.
@@ -171,7 +172,7 @@ until member; do
 done
 id=$(engine '{{with .Swarm.Cluster}}{{.ID}}{{end}}')
 if [ "$CLUSTER" ] && [ "$id" ] && [ "$id" != "$CLUSTER" ]; then
-  fail "this machine belongs to the Swarm $id, not $CLUSTER: to move it, run docker swarm leave --force on it"
+  fail "this machine belongs to the Swarm $id, not $CLUSTER: $to_move"
 fi
 if [ -z "$JOIN" ] && [ "$mtu" -lt 1500 ] && [ ! -e $boot/ingress ]; then
   ingress() { echo y | docker network rm ingress >/dev/null 2>&1; sleep 2; try docker network create -d overlay --ingress -o "$option=$mtu" ingress; }
