@@ -9,7 +9,7 @@ use super::scope_types::Purpose;
 use crate::lease::Lease;
 
 impl Plugins {
-    /// `None` if the group has no scope. Without a lease, the flavor changes nothing.
+    /// `None` if the flavor does not review the group. Without a lease, the flavor changes nothing.
     pub(crate) async fn review_group(
         &self,
         spec: &GroupSpec,
@@ -17,7 +17,9 @@ impl Plugins {
     ) -> Result<Option<Review>, Error> {
         let part = &spec.template.flavor;
         let review = async {
-            if self.scopes(part).await?.is_empty() {
+            let has_scope = !self.scopes(part).await?.is_empty();
+            // A flavor without a scope may still have findings.
+            if !has_scope && (lease.is_some() || !self.has_review(part).await?) {
                 return Ok(None);
             }
             let (session, properties) =
@@ -65,6 +67,14 @@ impl Plugins {
             volume.users.iter_mut().chain([&mut volume.name]).for_each(|it| *it = self.redact(it));
         }
         Ok(reports)
+    }
+
+    async fn has_review(&self, flavor: &Part) -> Result<bool, Error> {
+        if super::no_flavor::is_none(flavor) {
+            return Ok(false);
+        }
+        let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
+        Ok(session.hello.serves(interface::SCOPES, flavor.plugin.subtype()))
     }
 
     /// The result is not redacted: it is meant to contain keys.

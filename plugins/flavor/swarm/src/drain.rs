@@ -13,12 +13,12 @@
 use std::sync::Mutex as Now;
 use std::time::Duration;
 
-use spi::{Class, Error};
+use spi::{Class, Error, Finding};
 use tokio::sync::Mutex;
 
 use crate::engine::{Availability, Engine, Node, NodeSpec, Role, State, Tasks, Trouble};
-use crate::quorum;
 use crate::verdict::Who;
+use crate::{pinning, quorum};
 
 /// How long a call works on it: callers wait for 15 s, and ask again.
 const CALL: Duration = Duration::from_secs(12);
@@ -67,7 +67,8 @@ impl<'a> Drain<'a> {
         self.in_time(self.steps(who)).await
     }
 
-    /// Ends when the node of this instance has no tasks any more. It stays in the Swarm.
+    /// Ends when the node of this instance has no tasks any more. It stays in the Swarm with its data, so the drain is refused while
+    /// a task would start elsewhere without that data.
     pub(crate) async fn rest(&self, who: &Who) -> Result<(), Error> {
         self.in_time(async {
             loop {
@@ -80,6 +81,9 @@ impl<'a> Drain<'a> {
                     }
                     State::Down | State::Unknown => return Err(no_ready_node()),
                     State::Ready => {}
+                }
+                if node.spec.availability != Availability::Drain {
+                    self.refuse_fork(&node).await?;
                 }
                 let mut spec = node.spec.clone();
                 spec.labels.insert(MAINTAINED.to_owned(), "true".to_owned());
@@ -107,6 +111,16 @@ impl<'a> Drain<'a> {
             }
         })
         .await
+    }
+
+    async fn refuse_fork(&self, node: &Node) -> Result<(), Error> {
+        let schedule = self.answer(|| self.engine.schedule()).await?;
+        let Some(task) = pinning::unpinned_tasks(&schedule).into_iter().find(|it| it.node_id == node.id)
+        else {
+            return Ok(());
+        };
+        let Finding { what, remedy, .. } = task.finding;
+        Err(Error::new(Class::Conflict, format!("swarm: the node is not drained, because {what}; {remedy}")))
     }
 
     /// Ends when the node of this instance has its earlier availability again. Its machine may have been started just now.
@@ -283,11 +297,18 @@ impl<'a> Drain<'a> {
         }
     }
 
-    /// The nodes as they are now; an election is waited for.
     async fn nodes(&self) -> Result<Vec<Node>, Error> {
+        self.answer(|| self.engine.nodes()).await
+    }
+
+    /// Repeats a read during an election.
+    async fn answer<T, F: Future<Output = Result<T, Trouble>>>(
+        &self,
+        read: impl Fn() -> F,
+    ) -> Result<T, Error> {
         loop {
-            match self.engine.nodes().await {
-                Ok(nodes) => return Ok(nodes),
+            match read().await {
+                Ok(answer) => return Ok(answer),
                 Err(trouble) if trouble.may_pass() => self.pause(trouble.to_string()).await,
                 Err(trouble) => return Err(trouble.into()),
             }

@@ -11,7 +11,7 @@ use model::tags;
 use model::{Allocation, Description, Health, LogicalId, Opaque};
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
-use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Source, Verdict};
+use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Review, Source, Verdict};
 
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
-use crate::{address_pool, hardware, reconnect, volumes, workloads};
+use crate::{address_pool, hardware, pinning, reconnect, volumes, workloads};
 
 /// What both flavors share.
 pub(crate) struct Engines {
@@ -577,6 +577,16 @@ impl Flavors for Nodes {
             result = drain.resume(&who) => result,
             never = keep_contacting, if self.reconnects(&read) => never,
         }
+    }
+
+    /// The flavor has no scope, so only `infrakit doctor` calls this. The managers' group reports for the whole Swarm.
+    async fn review(&self, properties: &Opaque, _: &Allocation) -> Result<Review, Error> {
+        let read = Properties::read(properties)?;
+        let mut review = Review::default();
+        if self.role == Role::Manager && !self.is_initializing(&read) {
+            review.findings = pinning::findings(&self.engines.of(&read)?.engine.schedule().await?);
+        }
+        Ok(review)
     }
 
     /// Which engine is asked, and which manager others join, is nothing of an instance that runs.

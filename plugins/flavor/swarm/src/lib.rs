@@ -33,6 +33,7 @@ mod install;
 mod link;
 mod node_list;
 mod nodes;
+mod pinning;
 mod properties;
 mod quorum;
 mod reconnect;
@@ -132,6 +133,7 @@ pub fn plugin(config: Config) -> Plugin {
         .maintaining()
         .with_workloads()
         .with_volumes()
+        .with_scopes()
         .handling_lost_instances()
         .telling_sources()
         .with_dry_runs()

@@ -3,8 +3,8 @@
 //! A label has the name that a placement constraint uses for it, such as `engine.labels.tier`. Swarm ignores case when it compares
 //! values, so the values of labels and of requirements are both in lower case.
 
-mod label_names;
-mod placement;
+pub(crate) mod label_names;
+pub(crate) mod placement;
 
 use std::collections::HashMap;
 
@@ -63,7 +63,7 @@ pub(crate) fn snapshot(
 }
 
 /// A task that is being stopped needs no place: its successor, if any, is listed already.
-fn is_wanted(task: &Task) -> bool {
+pub(crate) fn is_wanted(task: &Task) -> bool {
     !matches!(task.desired_state, Some(TaskState::SHUTDOWN | TaskState::REMOVE)) && !convert::has_ended(task)
 }
 
@@ -73,7 +73,7 @@ fn instances_by_node<'a>(members: &'a [Description], nodes: &'a [Node]) -> HashM
 }
 
 /// The labels that the node shares with its group, and its own labels.
-fn labels(node: &Node) -> (Labels, Labels) {
+pub(crate) fn labels(node: &Node) -> (Labels, Labels) {
     let role = if node.manager.is_some() { Role::Manager } else { Role::Worker };
     let mut shared = Labels::from(
         [(ROLE, role.as_str()), (OS, &node.os), (ARCHITECTURE, &node.architecture)]

@@ -181,3 +181,26 @@ async fn a_manager_does_not_take_itself_out() {
     let error = Drain::new(&fake, PATIENCE, &Mutex::default()).run(&Who::Link("w".into())).await;
     assert!(error.expect_err("nobody answers").message.contains("connection refused"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn maintenance_stops_a_pinned_database_and_is_refused_for_an_unpinned_one() {
+    let database = |constraints: &[&str]| {
+        let mounts = serde_json::json!([{"Type": "volume", "Source": "data"}]);
+        serde_json::json!({"ContainerSpec": {"Mounts": mounts}, "Placement": {"Constraints": constraints}})
+    };
+    let fake = three_managers_and_a_worker();
+    let turn = Mutex::default();
+    let drain = Drain::new(&fake, PATIENCE, &turn);
+    let worker = Who::Link("w".into());
+    let before = fake.world().nodes.clone();
+    fake.world().deploy("db", "4", database(&[]));
+    let error = drain.rest(&worker).await.expect_err("the data would fork");
+    assert_eq!(error.class, Class::Conflict);
+    assert!(error.message.contains("--constraint-add node.id==4 db"), "{error}");
+    assert_eq!(fake.world().nodes, before);
+    assert_eq!(drain.rest(&Who::Link("b".into())).await, Ok(()), "that node has no data");
+
+    fake.world().deploy("db", "4", database(&["node.id==4"]));
+    assert_eq!(drain.rest(&worker).await, Ok(()));
+    assert_eq!(fake.world().nodes[3].spec.availability, Availability::Drain);
+}

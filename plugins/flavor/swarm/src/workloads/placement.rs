@@ -16,7 +16,7 @@ use crate::convert;
 use crate::storage::{self, MOVABLE, mounts};
 
 /// A task with the rules that a new machine has to meet.
-pub(super) fn workload(task: &Task, service: Option<&Service>) -> Workload {
+pub(crate) fn workload(task: &Task, service: Option<&Service>) -> Workload {
     let placement = placement(task);
     let constraints: Vec<_> = constraints(task).filter_map(requirement).collect();
     let mut selectors: Vec<_> =
