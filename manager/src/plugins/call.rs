@@ -208,7 +208,10 @@ impl Plugins {
             let (seen, is_listed) = self.for_drain(work, instance).await;
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
-                if is_listed && work.stays_undrained(error.class == Class::Conflict) {
+                // Such a drain has a deadline of its own, such as the grace period of a workload.
+                let is_in_progress =
+                    error.class == Class::Unsure && error.message.contains(spi::STILL_RUNNING);
+                if is_listed && (is_in_progress || work.stays_undrained(error.class == Class::Conflict)) {
                     work.notes.is_needed.store(
                         error.class == Class::Conflict && work.keeps_needed_member(),
                         Ordering::Relaxed,

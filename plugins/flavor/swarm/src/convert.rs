@@ -1,5 +1,7 @@
 //! What the API of an engine says, in our words.
 
+use std::time::Duration;
+
 use bollard::models;
 use spi::workloads::{Amounts, CPU, MEMORY};
 
@@ -154,6 +156,11 @@ pub(crate) fn has_ended(task: &models::Task) -> bool {
 pub(crate) fn changed_after(task: &models::Task, from: jiff::Timestamp) -> bool {
     let at = task.updated_at.as_ref().and_then(|at| at.to_string().parse::<jiff::Timestamp>().ok());
     at.is_none_or(|at| at >= from)
+}
+
+pub(crate) fn stop_grace_period(task: &models::Task) -> Option<Duration> {
+    let nanoseconds = task.spec.as_ref()?.container_spec.as_ref()?.stop_grace_period?;
+    u64::try_from(nanoseconds).ok().map(Duration::from_nanos)
 }
 
 pub(crate) fn is_running(task: &models::Task) -> bool {

@@ -200,6 +200,7 @@ impl Engine for Remote {
                 && convert::place(task).is_some_and(|place| left.contains(&place))
         };
         Ok(Tasks {
+            grace: here.iter().copied().filter_map(convert::stop_grace_period).max().unwrap_or_default(),
             here: here.into_iter().map(convert::told).collect(),
             nowhere: next.iter().filter(is_due).map(convert::told).collect(),
         })

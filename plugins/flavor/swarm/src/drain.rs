@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!  active --> drained, its tasks end and run elsewhere --> a worker --> removed
-//!             (until the patience ends)
+//!             (until the patience ends, or a longer stop grace period)
 //! ```
 //!
 //! Of a node that is down, it is unknown what it still runs. That ends with its machine, and is not waited for.
@@ -24,6 +24,8 @@ use crate::{pinning, quorum};
 const CALL: Duration = Duration::from_secs(12);
 /// How long it waits before it looks again.
 const PAUSE: Duration = Duration::from_millis(300);
+/// How long a node may take, beyond a task's stop grace period, to learn of the drain and to report the task's end.
+const GRACE_MARGIN: Duration = Duration::from_secs(30);
 /// The label of a node with the time since when it is drained. It outlasts this process.
 const SINCE: &str = "infrakit_drained";
 /// The label of a node that has been in maintenance. It stays afterwards: see [`may_return`].
@@ -96,7 +98,7 @@ impl<'a> Drain<'a> {
                     continue;
                 }
                 let left = self.left(&node).await?;
-                let is_over = since(&node).is_some_and(|span| span >= self.patience);
+                let is_over = self.is_over(&node, left);
                 // What fits nowhere else, such as a task that is bound to this node, comes back with it.
                 if left == Left::Nothing || left == Left::Elsewhere && is_over {
                     return Ok(());
@@ -206,8 +208,9 @@ impl<'a> Drain<'a> {
                 return Ok(());
             }
             State::Ready => {
-                if self.left(node).await? != Left::Nothing {
-                    if since(node).unwrap_or_default() < self.patience {
+                let left = self.left(node).await?;
+                if left != Left::Nothing {
+                    if !self.is_over(node, left) {
                         return Ok(());
                     }
                     tracing::warn!(node = %node.id, "drain timed out; removing the node before its tasks are running elsewhere");
@@ -227,6 +230,16 @@ impl<'a> Drain<'a> {
         }
     }
 
+    /// Whether the drain has waited long enough for what is left.
+    fn is_over(&self, node: &Node, left: Left) -> bool {
+        let timeout = match left {
+            Left::Here { grace } => self.patience.max(grace + GRACE_MARGIN),
+            Left::Nothing | Left::Elsewhere => self.patience,
+            Left::Unknown => return false,
+        };
+        since(node).is_some_and(|it| it >= timeout)
+    }
+
     /// Has the Swarm move the tasks of a node away; says what is left of that.
     async fn left(&self, node: &Node) -> Result<Left, Error> {
         if node.spec.availability != Availability::Drain || since(node).is_none() {
@@ -234,21 +247,30 @@ impl<'a> Drain<'a> {
             spec.availability = Availability::Drain;
             spec.labels.insert(SINCE.to_owned(), jiff::Timestamp::now().to_string());
             self.change(node, &spec).await?;
-            return Ok(Left::Here);
+            return Ok(Left::Unknown);
         }
         match self.engine.tasks(&node.id, began(node)).await {
-            Ok(Tasks { here, nowhere }) if here.is_empty() && nowhere.is_empty() => Ok(Left::Nothing),
-            Ok(Tasks { here, nowhere }) if here.is_empty() => {
+            Ok(Tasks { here, nowhere, .. }) if here.is_empty() && nowhere.is_empty() => Ok(Left::Nothing),
+            Ok(Tasks { here, nowhere, .. }) if here.is_empty() => {
                 let what =
                     format!("tasks from {} are not running elsewhere yet: {}", name(node), listed(&nowhere));
                 self.pause(what).await;
                 Ok(Left::Elsewhere)
             }
-            Ok(Tasks { here, .. }) => {
-                self.pause(format!("{} still runs {}", name(node), listed(&here))).await;
-                Ok(Left::Here)
+            Ok(Tasks { here, grace, .. }) => {
+                let mut what = format!("{} still runs {}", name(node), listed(&here));
+                if !grace.is_zero() && since(node).is_some_and(|it| it < grace + GRACE_MARGIN) {
+                    // The managers do not give up on a drain with these words.
+                    what += &format!(
+                        ", and the stop grace period of {} s {}",
+                        grace.as_secs(),
+                        spi::STILL_RUNNING
+                    );
+                }
+                self.pause(what).await;
+                Ok(Left::Here { grace })
             }
-            Err(trouble) => self.passes(trouble, node).await.map(|()| Left::Here),
+            Err(trouble) => self.passes(trouble, node).await.map(|()| Left::Unknown),
         }
     }
 
@@ -352,8 +374,10 @@ enum Left {
     Nothing,
     /// It has ended on the node, and some of it is still to start elsewhere.
     Elsewhere,
-    /// Some of it may still run on the node.
-    Here,
+    /// Some of it still runs on the node, and may take this long to stop.
+    Here { grace: Duration },
+    /// The drain has just begun, or the Swarm did not list the tasks.
+    Unknown,
 }
 
 fn began(node: &Node) -> Option<jiff::Timestamp> {

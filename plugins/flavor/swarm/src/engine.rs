@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models::{Service, Task, Volume};
@@ -155,6 +156,8 @@ pub(crate) enum Availability {
 pub(crate) struct Tasks {
     /// They have not ended on the node.
     pub(crate) here: Vec<String>,
+    /// The longest stop grace period of the tasks in `here`.
+    pub(crate) grace: Duration,
     /// They have ended on the node, and do not run elsewhere yet.
     pub(crate) nowhere: Vec<String>,
 }

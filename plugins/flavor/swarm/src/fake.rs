@@ -35,6 +35,8 @@ pub(crate) struct World {
     pub(crate) rivals: usize,
     /// How many looks the tasks of a drained node last.
     pub(crate) tasks: BTreeMap<String, usize>,
+    /// The stop grace period of those tasks.
+    pub(crate) grace: Duration,
     /// How many looks what a node had takes to run elsewhere.
     pub(crate) starts: usize,
     pub(crate) services: Vec<Service>,
@@ -63,6 +65,7 @@ impl Default for World {
             mute: 0,
             rivals: 0,
             tasks: BTreeMap::new(),
+            grace: Duration::ZERO,
             starts: 0,
             services: Vec::new(),
             history: Vec::new(),
@@ -223,7 +226,8 @@ impl Engine for Fake {
         world.answers()?;
         let drained =
             world.nodes.iter().any(|it| it.id == node && it.spec.availability == Availability::Drain);
-        let (mut tasks, starts) = (Tasks::default(), world.starts);
+        let mut tasks = Tasks { grace: world.grace, ..Tasks::default() };
+        let starts = world.starts;
         let told = "task 1 of service web".to_owned();
         match world.tasks.get_mut(node) {
             Some(left) if *left > 0 => {

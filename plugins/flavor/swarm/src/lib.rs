@@ -82,7 +82,7 @@ pub const KIND: Kind = Kind {
         KindOption {
             key: "drain",
             summary: "how long to wait for a node's tasks to move to other nodes before the node is \
-                      removed [default: 45s]",
+                      removed; a longer stop grace period of a task extends it [default: 45s]",
             variable: None,
         },
         KindOption {

@@ -204,3 +204,27 @@ async fn maintenance_stops_a_pinned_database_and_is_refused_for_an_unpinned_one(
     assert_eq!(drain.rest(&worker).await, Ok(()));
     assert_eq!(fake.world().nodes[3].spec.availability, Availability::Drain);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_task_gets_its_whole_stop_grace_period() {
+    let grace = Duration::from_secs(180);
+    let fake = three_managers_and_a_worker();
+    fake.world().tasks.insert("4".into(), 1_000_000);
+    fake.world().grace = grace;
+    let drained_for = |time: Duration| {
+        let node = &mut fake.world().nodes[3];
+        node.spec.availability = Availability::Drain;
+        node.spec.labels.insert(SINCE.into(), (jiff::Timestamp::now() - time).to_string());
+    };
+    let turn = Mutex::default();
+    let drain = Drain::new(&fake, PATIENCE, &turn);
+    let worker = Who::Link("w".into());
+    drained_for(grace);
+    for result in [drain.rest(&worker).await, drain.run(&worker).await] {
+        let error = result.expect_err("the task may still be flushing");
+        assert!(error.class == Class::Unsure && error.message.contains(spi::STILL_RUNNING), "{error}");
+    }
+    drained_for(grace + GRACE_MARGIN);
+    assert_eq!(drain.rest(&worker).await.map_err(|it| it.class), Err(Class::Conflict));
+    assert_eq!(drain.run(&worker).await, Ok(()));
+}
