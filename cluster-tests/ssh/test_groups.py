@@ -104,7 +104,8 @@ def test_managers_under_the_packaged_units_replace_their_own_host(take, tmp_path
         observer.release(second)
 
 
-def join_swarm(directory, host, leader):
+@contextmanager
+def swarm_worker(directory, host, leader):
     """Makes the host a worker of a new Swarm, and releases it."""
     leader.sh(f"{INSTALL} docker.io docker-cli; docker swarm init --default-addr-pool 10.192.0.0/12")
     process = json.loads(run("runc", "--root", str(STATE / "runc"), "state", f"{os.environ['CLOUD']}-{leader.id}"))["pid"]
@@ -112,9 +113,29 @@ def join_swarm(directory, host, leader):
         with cluster(directory, [host], "--plugin=swarm", f"--set=swarm.host=unix:///proc/{process}/root/run/docker.sock") as it:
             it.apply({"Size": 1}, "swarm/worker", {"SwarmJoinIP": leader.address, "BootService": {}})
             assert leader.sh("docker node ls --format '{{.Status}}'").split() == ["Ready"] * 2
+            yield it
             it.destroy()
     finally:
         leader.sh("docker swarm leave --force")
+
+
+def join_swarm(directory, host, leader):
+    with swarm_worker(directory, host, leader):
+        pass
+
+
+def test_a_swarm_worker_refuses_a_missing_version_and_gives_its_task_time_to_stop(take, tmp_path):
+    host, leader = take(2)
+    with swarm_worker(tmp_path, host, leader) as it:
+        spec = group({"Size": 1}, "swarm/worker", {"SwarmJoinIP": leader.address, "BootService": {}, "Engine": {"Version": "99"}})
+        assert "apt has no docker.io 99" in it.run("apply", "-", text=spec, codes=[65])
+        # The flush outlasts both the flavor's default timeout and the managers' patience with a drain.
+        task = 'trap "sleep 80; touch /out/flushed; exit" TERM; touch /out/started; while sleep 1; do :; done'
+        host.sh("mkdir /run/out")
+        leader.sh(f"""docker service create -d --no-resolve-image --constraint node.role==worker --stop-grace-period 3m \
+            --mount type=bind,source=/run/out,target=/out --entrypoint sh busybox:1.37 -c '{task}'""")
+        until("the task runs", lambda: host.has("/run/out/started"), 120)
+    assert host.has("/run/out/flushed")
 
 
 def found_kubernetes(directory, host):
@@ -126,6 +147,8 @@ def found_kubernetes(directory, host):
     with cluster(directory, [host], "--plugin=kubernetes") as it:
         it.apply({"LogicalIDs": [host.address]}, "kubernetes/manager", properties)
         host.sh("kubectl -n kube-system rollout status deployment/coredns --timeout 2m")
+        spec = group({"LogicalIDs": [host.address]}, "kubernetes/manager", properties | {"Version": "1.34.99", "Install": {}})
+        assert "cannot download v1.34.99" in it.run("plan", "-", text=spec, codes=[65])
         it.destroy()
 
 

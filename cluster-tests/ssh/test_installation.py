@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from hosts import INSTALL, SshPlugin, build_package, eventually
+from plugin import PluginError
 from support import Failed
 
 PLUGINS = Path(__file__).parents[2] / "plugins"
@@ -79,6 +80,32 @@ def test_volumes_always_stay_and_docker_only_if_a_later_package_needs_it(scratch
         assert host.sh("cat $(docker volume ls -f label=a=b --format '{{.Mountpoint}}')/rows") == "row"
     assert host.has("/var/lib/docker/network") == is_needed
     assert host.sh("cat /var/lib/docker/volumes/own/_data/rows") == "row"
+
+
+def test_a_probe_needs_the_members_hosts_and_knows_what_their_reset_removes(take, tmp_path):
+    hosts = take(3)
+    with SshPlugin(tmp_path, hosts) as plugin:
+
+        def refusal(script):
+            def result():
+                try:
+                    plugin.call("Preflight.Check", Spec=plugin.spec(), Probe=script)
+                except PluginError as error:
+                    return error.error_class == "InvalidSpec" and str(error)
+                return "none"
+
+            return eventually("the probe has ended", result)
+
+        plugin.claim(LogicalID=hosts[0].name)
+        hosts[0].sh("touch /usr/local/bin/kubeadm")
+        assert refusal("sleep 9") == "none"
+        found = refusal('echo "lacks$INFRAKIT_REMOVED_PROGRAMS"; [ "$INFRAKIT_REMOVED_PROGRAMS" = "  " ]')
+        hosts[0].sh("rm /usr/local/bin/kubeadm")
+        assert "on host `h1`: lacks kubeadm" in found
+        with hosts[1].unreachable():
+            assert refusal("true") == "none"
+        with hosts[0].unreachable():
+            assert "must be usable" in refusal("true")
 
 
 def test_an_engine_keeps_its_data_directory_and_gets_its_settings_back(scratch_host, tmp_path):

@@ -6,6 +6,7 @@ use api::{Code, proto as pb};
 use model::problem::excerpt;
 use model::tags::{self, Tags};
 use model::{Allocation, Generation, GroupSpec, Slot};
+use spi::boot::BootService;
 use spi::{Class, Error, Finding, Flavors, Index, InstanceSpec, Preflight, interface};
 use tokio::sync::Semaphore;
 
@@ -14,7 +15,7 @@ use super::scope_types::Purpose;
 use super::validate::rejection;
 use super::{PluginSession, Plugins};
 use crate::spec_template::NO_VALUE;
-use crate::world::Rejection;
+use crate::world::{Rejection, World};
 
 impl Plugins {
     async fn with_preflight(&self, spec: &GroupSpec) -> Option<PluginSession> {
@@ -46,7 +47,7 @@ impl Plugins {
         if instances.is_none() && boot_service.is_none() {
             return None;
         }
-        let mut prepared = self.dry_run(spec).await.ok()?;
+        let mut prepared = self.dry_run(spec, &[]).await.ok()?;
         if let Some(settings) = boot_service
             && let Err(error) = replace_by_stub(&self.state(), &spec.template, settings, &mut prepared)
                 .and_then(|(_, it)| encode(&it))
@@ -55,6 +56,44 @@ impl Plugins {
         }
         let error = instances?.client.check(part.plugin.subtype(), &prepared).await.err()?;
         (error.class == Class::InvalidSpec).then(|| rejection(part, false, self.redact_error(error)))
+    }
+
+    /// Before a spec replaces members, lets the instance plugin try it on the machines that it would reuse. Without a spare machine,
+    /// a member is destroyed before its successor shows whether it can boot.
+    pub(crate) async fn probe_replacement(&self, spec: &GroupSpec) -> Option<Rejection> {
+        let instances = self.with_preflight(spec).await?;
+        if !self.replaces_members(spec).await {
+            return None;
+        }
+        let mut prepared = self.dry_run(spec, &[spi::PROBE_TAG]).await.ok()?;
+        let mut script = prepared.tags.remove(spi::PROBE_TAG).unwrap_or_default();
+        if !script.is_empty() {
+            let settings = BootService::of(&self.properties(&spec.template.flavor).ok()?).ok()?;
+            for (name, value) in settings.iter().flat_map(|it| &it.environment) {
+                script.insert_str(0, &format!("export {name}={}\n", template::shell_quote(value)));
+            }
+        }
+        let part = &spec.template.instance;
+        let error = instances.client.probe(part.plugin.subtype(), &prepared, &script).await.err()?;
+        matches!(error.class, Class::InvalidSpec | Class::Unsure | Class::Unavailable)
+            .then(|| rejection(part, false, self.redact_error(error)))
+    }
+
+    /// A return to the template of a member does not count, so that an unreachable machine cannot block a rollback.
+    async fn replaces_members(&self, spec: &GroupSpec) -> bool {
+        let state = self.state();
+        let Some(group) = state.group(&spec.id).filter(|it| it.members().next().is_some()) else {
+            return false;
+        };
+        let stored = &group.spec.template;
+        if *stored == spec.template
+            || group.roster.templates().any(|it| group.template_of(it).template == spec.template)
+        {
+            return false;
+        }
+        stored.instance != spec.template.instance
+            || stored.flavor.plugin != spec.template.flavor.plugin
+            || self.can_update(&stored.flavor, &spec.template.flavor).await != Ok(true)
     }
 
     /// For `infrakit doctor`: repeats the checks of a commit for a group with `BootService`, because images and credentials expire.
@@ -83,7 +122,7 @@ impl Plugins {
         // A script can have 16 MiB. A warning is not worth a long wait for other requests.
         static RENDERING: Semaphore = Semaphore::const_new(4);
         let _permit = tokio::time::timeout(Duration::from_secs(2), RENDERING.acquire()).await.ok()?;
-        let script = self.dry_run(spec).await.ok()?.init;
+        let script = self.dry_run(spec, &[]).await.ok()?.init;
         let (at, line) = script.lines().enumerate().find(|(_, it)| it.contains(NO_VALUE))?;
         Some(format!(
             "line {} of the boot script renders as `{}`; if the braces there are for another program, write {{{{ \"{{{{\" }}}}, \
@@ -93,7 +132,7 @@ impl Plugins {
         ))
     }
 
-    async fn dry_run(&self, spec: &GroupSpec) -> Result<InstanceSpec, Error> {
+    async fn dry_run(&self, spec: &GroupSpec, empty_tags: &[&str]) -> Result<InstanceSpec, Error> {
         let flavor = &spec.template.flavor;
         let logical_id = match &spec.allocation {
             Allocation::LogicalIds(ids) => ids.first().cloned(),
@@ -103,6 +142,7 @@ impl Plugins {
             tags::of_slot(&logical_id.clone().map_or(Slot::Ordinal(0), Slot::Logical), Generation(1));
         let placeholders = [tags::CONFIG_HASH, tags::OWNER, tags::INTENT, spi::DRY_RUN_TAG];
         own.extend(placeholders.map(|key| (key.to_owned(), "true".to_owned())));
+        own.extend(empty_tags.iter().map(|key| ((*key).to_owned(), String::new())));
         own.insert(tags::GROUP.to_owned(), spec.id.to_string());
         let properties = self.properties(&spec.template.instance)?;
         let base =

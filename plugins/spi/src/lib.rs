@@ -148,7 +148,7 @@ pub use interface::instance::{
 };
 pub use interface::l4::{HealthCheck, LoadBalancer, Route};
 pub use interface::metadata::{Metadata, Values};
-pub use interface::preflight::{DRY_RUN_TAG, Preflight};
+pub use interface::preflight::{DRY_RUN_TAG, PROBE_TAG, Preflight};
 pub use interface::reconfigure::{ChangeMethod, Reconfigure};
 pub use interface::resource::Resources;
 pub use interface::route_source::RouteSource;

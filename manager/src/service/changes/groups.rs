@@ -168,11 +168,13 @@ impl Service {
             return Vec::new();
         }
         let rejections = self.world.validate_among(spec, submitted).await;
-        if rejections.is_empty() {
-            self.world.check_prepared(spec).await.into_iter().collect()
-        } else {
-            rejections
+        if !rejections.is_empty() {
+            return rejections;
         }
+        if let Some(rejection) = self.world.check_prepared(spec).await {
+            return vec![rejection];
+        }
+        self.world.probe_replacement(spec).await.into_iter().collect()
     }
 
     /// The commits of a request, checked without their plugins.

@@ -12,6 +12,7 @@ use crate::script::Step;
 
 const COMMON: &str = include_str!("install/common.sh");
 const PACKAGES: &str = include_str!("install/packages.sh");
+const PROBE: &str = include_str!("install/probe.sh");
 const SYSTEM: &str = include_str!("install/system.sh");
 const PROGRAMS: &str = include_str!("install/programs.sh");
 const KUBELET: &str = include_str!("install/kubelet.sh");
@@ -36,6 +37,18 @@ fn step(name: &str, variables: &[(&str, &str)], parts: &[&str]) -> String {
 
 fn lines(pairs: &BTreeMap<String, String>) -> String {
     pairs.iter().flat_map(|(key, value)| [key.as_str(), " ", value.as_str(), "\n"]).collect()
+}
+
+/// A script for [`spi::PROBE_TAG`].
+pub(crate) fn probe(properties: &Properties) -> String {
+    let install = &properties.fields.install;
+    let variables = [
+        ("version", properties.version.to_string()),
+        ("mirror", install.mirror().to_owned()),
+        ("checksums", lines(&install.checksums).to_ascii_lowercase()),
+        ("pinned", install.containerd_version.clone().unwrap_or_default()),
+    ];
+    variables.map(|(name, value)| format!("{name}={}\n", shell_quote(&value))).concat() + COMMON + PROBE
 }
 
 impl Installation<'_> {

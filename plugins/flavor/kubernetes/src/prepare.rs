@@ -46,6 +46,12 @@ impl Cluster<'_> {
         allocation: &Allocation,
         group: &str,
     ) -> Result<InstanceSpec, Error> {
+        if let Some(probe) = spec.tags.get_mut(spi::PROBE_TAG) {
+            if self.properties.fields.boot_service.is_some() {
+                *probe = crate::install::probe(&self.properties);
+            }
+            return Ok(spec);
+        }
         let is_dry_run = spec.tags.contains_key(spi::DRY_RUN_TAG) || self.context.read_only;
         if !self.is_established() && (self.role == Role::ControlPlane || is_dry_run) {
             self.generate_missing_keys()?;

@@ -399,6 +399,12 @@ impl Flavors for Nodes {
     ) -> Result<InstanceSpec, Error> {
         let read = Properties::read(properties)?;
         read.check(self.role, allocation)?;
+        if let Some(probe) = spec.tags.get_mut(spi::PROBE_TAG) {
+            if read.written.boot_service.is_some() && read.script.is_none() {
+                *probe = read.written.installation.unwrap_or_default().probe();
+            }
+            return Ok(spec);
+        }
         let known = self.engines.of(&read)?;
         let logical_id = spec.logical_id.as_ref().map_or("", |id| id.as_str()).to_owned();
         if self.role == Role::Manager

@@ -40,6 +40,15 @@ impl Installation {
     }
 
     pub(crate) fn step(&self) -> String {
+        boot::named_step("install Docker", &self.script())
+    }
+
+    /// A script for [`spi::PROBE_TAG`].
+    pub(crate) fn probe(&self) -> String {
+        format!("is_probe=true INFRAKIT_BOOT_DIR=$PWD\n{}", self.script())
+    }
+
+    fn script(&self) -> String {
         let mut config = self.config.clone();
         if !config.contains_key("log-driver") {
             config.entry("log-opts").or_insert_with(|| json!({"max-size": "20m", "max-file": "5"}));
@@ -54,13 +63,42 @@ impl Installation {
             ("default_config", default),
         ];
         let variables = variables.map(|(name, value)| format!("{name}={}\n", shell_quote(value))).concat();
-        boot::named_step("install Docker", &format!("{variables}{}{SCRIPT}", boot::APT_INSTALL))
+        format!("{variables}{}{SCRIPT}", boot::APT_INSTALL)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A real apt reads a repository that has only Docker 26.1.5. The installed engine has the version 20.10.
+    #[test]
+    fn the_probe_asks_apt_unless_the_installed_engine_stays() {
+        let repository = tempfile::tempdir().unwrap();
+        let package =
+            "Package: docker.io\nVersion: 26.1.5+dfsg1-9\nArchitecture: all\nFilename: a.deb\nSize: 1\n";
+        std::fs::write(repository.path().join("Packages"), package).unwrap();
+        let path = repository.path().display();
+        for (version, directory, removed, refusal) in [
+            ("26.1", "", " dockerd ", None),
+            ("", "", " dockerd ", None),
+            ("28.5", "", " dockerd ", Some("apt has no docker.io 28.5 (it has: 26.1.5+dfsg1-9)")),
+            ("", "/gone", " dockerd ", Some("apt cannot update its lists")),
+            ("20.10", "/gone", " ", None),
+            ("26.1", "", " ", Some("the image has Docker 20.10.1")),
+        ] {
+            let apt_sources = format!("Types: deb\nURIs: copy:{path}{directory}\nSuites: ./\nTrusted: yes");
+            let probe =
+                Installation { version: version.into(), apt_sources, ..Installation::default() }.probe();
+            let work = tempfile::tempdir().unwrap();
+            let mut shell = std::process::Command::new("sh");
+            shell.args(["-c", &format!("dockerd() {{ echo 'Docker version 20.10.1, build x'; }}\n{probe}")]);
+            let output = shell.env("INFRAKIT_REMOVED_PROGRAMS", removed).current_dir(&work).output().unwrap();
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.success(), refusal.is_none(), "{version}: {errors}");
+            assert!(errors.contains(refusal.unwrap_or_default()), "{version}: {errors}");
+        }
+    }
 
     #[test]
     fn a_prepared_image_must_have_the_pinned_version() {

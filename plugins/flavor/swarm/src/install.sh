@@ -48,7 +48,7 @@ configure() {
   if [ "$config$proxy$plain_proxy" ] && pidof dockerd >/dev/null; then systemctl restart docker || service docker restart; fi
 }
 
-install_packages() {
+use_sources() {
   export APT_CONFIG="$PWD/apt.conf"
   : >apt.conf
   if [ "$sources" ]; then
@@ -56,14 +56,43 @@ install_packages() {
     echo "Dir::Etc::SourceList \"/dev/null\"; Dir::Etc::SourceParts \"$PWD/sources\";" >>apt.conf
     apt-get indextargets >/dev/null || give_up "Engine.AptSources: apt cannot read the text; write it like a .sources file"
   fi
+}
+
+find_exact_version() {
+  exact=$(offered docker.io | wanted) ||
+    give_up "apt has no docker.io $version (it has: $(offered docker.io | xargs)); change Engine.Version or Engine.AptSources"
+}
+
+check_present_version() {
+  present=$(dockerd --version | sed 's/^Docker version //; s/,.*//')
+  echo "$present" | wanted >/dev/null || give_up "the image has Docker $present, but Engine.Version is $version; change one of them"
+}
+
+require_apt() { has apt-get || give_up "BootService installs Docker only with apt; use Debian, Ubuntu, or an image that has Docker"; }
+
+# Fails if this step would fail after a reset of the machine. It writes only to the current directory.
+probe() {
+  [ -z "$config" ] || check_config
+  case $INFRAKIT_REMOVED_PROGRAMS in *' dockerd '*) ;; *) if has dockerd; then check_present_version; return; fi ;; esac
+  require_apt
+  use_sources
+  mkdir lists
+  echo "Dir::State::Lists \"$PWD/lists\"; Dir::Cache \"$PWD\";" >>apt.conf
+  printf '#clear APT::Update;\n#clear Acquire::IndexTargets::deb-src;\n' >no-hooks.conf
+  apt-get -qq -c no-hooks.conf update -o APT::Update::Error-Mode=any 2>errors || offered docker.io | wanted >/dev/null ||
+    give_up "apt cannot update its lists ($(grep -m 1 '^E: ' errors)); repair its sources"
+  find_exact_version
+}
+
+install_packages() {
+  use_sources
   end=$(($(date +%s) + 600))
   # Only a complete update proves that a version does not exist. Without the option, apt ignores network errors.
   until apt-get -qq update -o APT::Update::Error-Mode=any || offered docker.io | wanted >/dev/null; do
     [ "$(date +%s)" -lt $end ] || exit 1
     sleep 5
   done
-  exact=$(offered docker.io | wanted) ||
-    give_up "apt has no docker.io $version (it has: $(offered docker.io | xargs)); change Engine.Version or Engine.AptSources"
+  find_exact_version
   set -- "docker.io${version:+=$exact}"
   # Debian 13 has the client in a package that is only recommended.
   if offered docker-cli | grep -qxF "$exact"; then set -- "$@" "docker-cli${version:+=$exact}"; fi
@@ -76,16 +105,16 @@ install_packages() {
   for it in "$@" containerd; do apt-mark hold "${it%%=*}"; done
 }
 
+if [ "${is_probe:-}" ]; then probe; exit; fi
 # A power cut may leave the programs unpacked, but not set up.
 if ! has dockerd || ! has docker; then : >installing; sync .; fi
 # `infrakit bootstrap` repeats all steps, and a node must keep its labels.
 [ "$(docker info --format '{{.Swarm.LocalNodeState}}' 2>/dev/null)" = active ] || configure
 if [ -e installing ]; then
-  has apt-get || give_up "BootService installs Docker only with apt; use Debian, Ubuntu, or an image that has Docker"
+  require_apt
   install_packages
   sync
   rm installing
 fi
-present=$(dockerd --version | sed 's/^Docker version //; s/,.*//')
-echo "$present" | wanted >/dev/null || give_up "the image has Docker $present, but Engine.Version is $version; change one of them"
+check_present_version
 echo "Docker $present is installed"

@@ -154,7 +154,7 @@ fn log_in(connector: &Arc<Connector>, host: &DeclaredHost) -> mpsc::Receiver<Res
     receiver
 }
 
-fn message(text: &str) -> String {
+pub(crate) fn message(text: &str) -> String {
     kit::escape::line(&kit::process::tail(text.as_bytes(), MAX_MESSAGE))
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The functions that the plugin calls on a host, as root and with `set -e`. This file and reset.sh only define things.
+# The functions that the plugin calls on a host, as root and with `set -e`. This file, reset.sh and probe.sh only define things.
 #
 #   record    VERSION JOB HOST JSON, where JOB is free, boot or reset
 #   copies/   the records of all hosts

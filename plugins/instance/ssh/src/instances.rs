@@ -16,9 +16,12 @@ use crate::declaration::DeclaredHost;
 use crate::fleet::Fleet;
 use crate::host::Host;
 use crate::listing;
+use crate::probe::{Probe, ProbeProgress};
 use crate::session::Connector;
 
-const RESET_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A plan must end within the deadline of its client, which then repeats it.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// `infrakit doctor` waits four seconds.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(3500);
 
@@ -95,7 +98,7 @@ impl Instances for SshInstances {
             if detached(until, async move { fleet.release(&id, abandon_after).await }).await?? {
                 return Ok(());
             }
-            tokio::time::sleep(RESET_POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(still_running(&format!("the reset of `{id}`")))
     }
@@ -129,6 +132,22 @@ impl Instances for SshInstances {
 impl Preflight for SshInstances {
     async fn check(&self, _: &str, spec: &InstanceSpec) -> Result<(), Error> {
         ClaimRequest::new(spec, &Call::default(), &self.declared).map(drop)
+    }
+
+    async fn probe(&self, _: &str, spec: &InstanceSpec, script: &str) -> Result<(), Error> {
+        let probe = Probe::new(spec, script, &self.declared)?;
+        let until = Instant::now() + PROBE_TIMEOUT;
+        while Instant::now() < until {
+            let mut fleet = self.surveyed(until).await?;
+            // Without a quorum, the hosts of the group's members may be unknown.
+            fleet.require_quorum().map_err(|it| Error::invalid(it.message))?;
+            let probe = probe.clone();
+            if detached(until, async move { probe.poll(&mut fleet).await }).await?? == ProbeProgress::Passed {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(still_running("the check that the hosts can install the new members' packages"))
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, Error> {

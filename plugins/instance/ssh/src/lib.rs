@@ -11,6 +11,7 @@ mod fleet;
 mod host;
 mod instances;
 mod listing;
+mod probe;
 mod record;
 mod session;
 

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::declaration::{DeclaredHost, Login};
 use crate::failure::{HostFailure, JUMP_ALIAS};
 
-const FUNCTIONS: &str = concat!(include_str!("host.sh"), include_str!("reset.sh"));
+const FUNCTIONS: &str = concat!(include_str!("host.sh"), include_str!("reset.sh"), include_str!("probe.sh"));
 /// Begins the last line of a reply, before the exit status.
 const END: &str = "infrakit-end ";
 /// sshd and sudo can each wait ten seconds for DNS.

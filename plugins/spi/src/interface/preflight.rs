@@ -22,6 +22,9 @@ pub const ID: &str = "Preflight/0.1.0";
 /// A tag of a spec that is prepared only for [`Preflight::check`]. No instance is created from such a spec.
 pub const DRY_RUN_TAG: &str = "infrakit.dry-run";
 
+/// An empty tag of a dry run for [`Preflight::probe`]. A flavor may set it to a script, and skip the rest of its preparation.
+pub const PROBE_TAG: &str = "infrakit.probe";
+
 pub(crate) static INTERFACE: Interface = Interface {
     id: ID,
     older: &[],
@@ -40,6 +43,13 @@ pub trait Preflight: Send + Sync + 'static {
     /// Checks what the flavor adds to an instance, such as tags and boot data, against the provider's limits. Only
     /// [`Class::InvalidSpec`] rejects the spec.
     async fn check(&self, subtype: &str, spec: &InstanceSpec) -> Result<(), Error>;
+
+    /// Before a change replaces members, checks that the existing machines on which the successors would run can be reached and set
+    /// up. `script` is a shell script that changes nothing, and fails if the flavor's boot would fail; it may be empty. [`Class::InvalidSpec`]
+    /// refuses the change, and [`Class::Unsure`] asks for another call. A plugin that creates new machines has nothing to probe.
+    async fn probe(&self, _subtype: &str, _spec: &InstanceSpec, _script: &str) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Checks the plugin's credentials and permissions for `infrakit doctor`, which waits four seconds.
     async fn diagnose(&self) -> Result<Vec<Finding>, Error>;
@@ -62,7 +72,10 @@ impl Object for Served {
             }
             "Check" => {
                 let it: Check = request.params()?;
-                self.0.check(&it.r#type, &it.spec.into()).await?;
+                match &it.probe {
+                    Some(script) => self.0.probe(&it.r#type, &it.spec.into(), script).await?,
+                    None => self.0.check(&it.r#type, &it.spec.into()).await?,
+                }
                 rpc::done(&Typed { r#type: it.r#type, ok: true })
             }
             "Diagnose" => rpc::done(&Diagnosis { findings: self.0.diagnose().await? }),
@@ -81,9 +94,13 @@ impl Preflight for Client {
     }
 
     async fn check(&self, subtype: &str, spec: &InstanceSpec) -> Result<(), Error> {
-        let params = Check { r#type: subtype.to_owned(), spec: spec.into() };
-        let reply: Result<Typed, _> = self.call("Preflight.Check", &params, &Call::default()).await;
-        reply.map(drop).map_err(|fault| fault.into_error(Class::Internal))
+        let params = Check { r#type: subtype.to_owned(), spec: spec.into(), probe: None };
+        params.send(self).await
+    }
+
+    async fn probe(&self, subtype: &str, spec: &InstanceSpec, script: &str) -> Result<(), Error> {
+        let params = Check { r#type: subtype.to_owned(), spec: spec.into(), probe: Some(script.to_owned()) };
+        params.send(self).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, Error> {
@@ -106,6 +123,15 @@ struct Resolve {
 struct Check {
     r#type: String,
     spec: Spec,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    probe: Option<String>,
+}
+
+impl Check {
+    async fn send(&self, client: &Client) -> Result<(), Error> {
+        let reply: Result<Typed, _> = client.call("Preflight.Check", self, &Call::default()).await;
+        reply.map(drop).map_err(|fault| fault.into_error(Class::Internal))
+    }
 }
 
 #[derive(Serialize, Deserialize, Default)]

@@ -50,5 +50,7 @@ pub(super) async fn infrakit(file: &ClusterFile, arguments: &[&str]) -> Result<(
     group.0 = None;
     // The command's remedy is about a copy that is about to be deleted.
     let cause = error.split("\nremedy:").next().unwrap_or_default().trim();
-    if status.success() { Ok(()) } else { Err(failed().cause(cause)) }
+    let is_refused = status.code() == Some(report::INVALID_FILE.into());
+    let exit = if is_refused { report::INVALID_FILE } else { report::FAILED };
+    if status.success() { Ok(()) } else { Err(failed().cause(cause).exit(exit)) }
 }

@@ -150,7 +150,7 @@ fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Fail
     }
 }
 
-/// A change that passes every check, and with which the pool's new machines fail late in their boot.
+/// A change that passes every check on a cloud, and with which the pool's new machines fail late in their boot.
 pub(super) fn with_bad_change(file: &ClusterFile, pool: &NodePool) -> Value {
     let mut properties = file.properties.clone();
     let path = match file.cluster.is_kubernetes() {

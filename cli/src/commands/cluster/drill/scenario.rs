@@ -19,7 +19,7 @@ use crate::commands::cluster::{backups, growth, teardown};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::contexts;
 use crate::progress::Steps;
-use crate::report::Failure;
+use crate::report::{self, Failure};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -263,7 +263,14 @@ impl<'a> Scenario<'a> {
     async fn apply_bad_change(&mut self) -> Result<String, Failure> {
         let (file, pool) = (self.file, self.pool());
         let (group, before) = (group_name(&file.name, &pool.name), self.machines(pool).await);
-        self.apply(&copy::with_bad_change(file, pool)).await?;
+        match self.apply(&copy::with_bad_change(file, pool)).await {
+            // Existing hosts are asked beforehand whether they can install the version.
+            Err(failure) if failure.exit == report::INVALID_FILE && file.blueprint.features().hosts => {
+                self.apply(&file.properties).await?;
+                return Ok("the change was refused before it replaced a machine".to_owned());
+            }
+            applied => applied?,
+        }
         let is_stopped = |all: &[pb::Group]| all.iter().any(|it| it.id == group && has_stopped(it));
         let has_failed = |all: &[pb::Group]| slots(all).any(growth::has_failed_boot);
         let groups =

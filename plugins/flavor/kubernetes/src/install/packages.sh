@@ -5,9 +5,6 @@ if [ ! -e $state/started ] && { [ -e /etc/kubernetes/kubelet.conf ] || [ -e /var
 fi
 # dpkg also remembers the version of a removed package.
 packaged() { dpkg-query -W -f '${db:Status-Status} ${Version}' "$1" 2>/dev/null | sed -n '/^config-files /!s/.* //p'; }
-offered() { apt-cache madison containerd | awk '/Packages$/ {print $3}'; }
-# 1.7.2 matches 1.7.2~ds1-6, and not 1.7.24.
-first_pinned() { grep -m 1 -E "^([0-9]+:|v)?$(echo "$pinned" | sed 's/\./[.]/g')([^0-9]|\$)"; }
 # With the first package of Ubuntu 24.04, AppArmor blocks runc's signals, and no pod can stop.
 broken=1.7.12-0ubuntu4
 
@@ -36,8 +33,7 @@ if [ -n "$missing" ]; then
       [ "$(date +%s)" -lt $end ] || exit 1
       sleep 5
     done
-    exact=$(offered | first_pinned) ||
-      refuse "apt has no containerd $pinned (it has: $(offered | xargs)); change Install.ContainerdVersion or apt's sources"
+    find_pinned_containerd
     missing=$(echo "$missing" | sed "s/ containerd/&=$exact/g")
   fi
   apt_install --no-install-recommends $missing
@@ -48,11 +44,7 @@ if [ "$(packaged containerd)" = $broken ]; then
   echo "kubernetes: containerd $broken cannot stop pods; add Ubuntu's updates to apt's sources" >&2
   exit 1
 fi
-if [ -n "$pinned" ]; then
-  present=$(containerd --version | cut -d ' ' -f 3)
-  echo "$present" | first_pinned >/dev/null ||
-    refuse "the image has containerd $present, but Install.ContainerdVersion is $pinned; change one of them"
-fi
+[ -z "$pinned" ] || check_present_containerd
 
 # Unattended upgrades would restart the runtime of all nodes on the same day. They may hold dpkg's lock now.
 for package in containerd containerd.io runc; do

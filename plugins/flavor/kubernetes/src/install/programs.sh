@@ -1,10 +1,5 @@
 # shellcheck shell=sh disable=SC2154 # common.sh and install.rs set the variables.
 # Kubernetes' apt repositories have keys that expire, but a replacement must still install years later.
-case $(uname -m) in
-  x86_64) architecture=amd64 ;;
-  aarch64) architecture=arm64 ;;
-  *) refuse "cannot install Kubernetes on $(uname -m); use an amd64 or arm64 machine" ;;
-esac
 
 # The mirror's URL may contain a password, so no message has it.
 download() { # path, file
@@ -16,24 +11,13 @@ download() { # path, file
     sleep 5
   done
 }
-sum_of() { sha256sum <"$1" | cut -c-64; }
-version_of() {
-  case $1 in
-    kubeadm) kubeadm version -o short ;;
-    kubelet) kubelet --version ;;
-    kubectl) kubectl version --client ;;
-  esac | sed -n '1s/.*\(v1\.[0-9.]*\).*/\1/p'
-}
 
 mkdir -p /usr/local/bin
 for program in kubeadm kubelet kubectl; do
-  key=${version#v}/$architecture/$program path=$version/bin/linux/$architecture/$program new=/usr/local/bin/.$program.new
-  if [ -n "$checksums" ]; then
-    origin=Install.Checksums expected=$(echo "$checksums" | sed -n "s|^$key ||p")
-    [ -n "$expected" ] || refuse "Install.Checksums has no entry $key; add it"
-    if has $program && [ "$(sum_of "$(command -v $program)")" = "$expected" ]; then continue; fi
-  else
-    if has $program && [ "$(version_of $program)" = "$version" ]; then continue; fi
+  locate $program
+  if is_installed $program; then continue; fi
+  origin=Install.Checksums new=/usr/local/bin/.$program.new
+  if [ -z "$checksums" ]; then
     origin=InfraKit expected=$(echo "$built_in" | sed -n "s|^$key ||p")
     if [ -z "$expected" ]; then
       download "$path.sha256" $new
