@@ -228,6 +228,10 @@ impl Flavors for Combo {
                 if error.class == Class::Conflict {
                     class = Class::Conflict;
                 }
+                // A drain that has begun must not look like one that has done nothing.
+                if error.class == Class::Unsure && class != Class::Conflict {
+                    class = Class::Unsure;
+                }
                 failures.push(error.message_from(&child.name));
             }
         }

@@ -31,7 +31,11 @@ impl Flavors for Child {
     }
 
     async fn drain(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
-        if self.1 == Health::Healthy { Ok(()) } else { Err(Error::new(Class::Conflict, "cannot")) }
+        match self.1 {
+            Health::Healthy => Ok(()),
+            Health::Unhealthy => Err(Error::new(Class::Conflict, "cannot")),
+            Health::Unknown => Err(Error::unsure("not yet")),
+        }
     }
 }
 
@@ -77,6 +81,11 @@ async fn the_base_stands_once_and_the_last_child_wins() {
     assert_eq!((verdict.health, verdict.message.as_str()), (Health::Unhealthy, "C: C says so"));
     let refused = combo.drain(&sick, &instance).await.expect_err("C cannot");
     assert!(refused.class == Class::Conflict && refused.message.contains("C: cannot"), "{refused}");
+    let _slow = serve("D", Health::Unknown);
+    for (other, class) in [("A", Class::Unsure), ("C", Class::Conflict)] {
+        let children = Opaque::from_json(format!(r#"[{{"Plugin":"{other}"}},{{"Plugin":"D"}}]"#));
+        assert_eq!(combo.drain(&children, &instance).await.map_err(|it| it.class), Err(class));
+    }
 
     let told = async |properties: &str| {
         let checked = combo.validate(&Opaque::from_json(properties), &Allocation::Size(1)).await;
