@@ -25,6 +25,7 @@ mod convert;
 mod docker;
 mod drain;
 mod engine;
+mod engines;
 #[cfg(test)]
 mod fake;
 mod flavor;
@@ -54,7 +55,8 @@ use spi::{Kind, KindOption, NotMade, Plugin, Schema, Setup};
 
 pub use config::{Config, configure};
 use engine::Role;
-use flavor::{Engines, Nodes};
+use engines::Engines;
+use flavor::Nodes;
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

@@ -1,6 +1,8 @@
 use model::tags::{self, Tags};
 
 use super::*;
+use crate::address::Address;
+use crate::config::Config;
 use crate::fake::{self, Fake};
 
 const PROPERTIES: &str = r#"{"SwarmJoinIP":"10.0.0.1","EngineLabels":{"rack":"7"},
