@@ -4,6 +4,8 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
+use crate::machine::NO_LOAD_BALANCERS_LABEL;
+
 /// The annotation with the time of the latest call that drained a Node in order to destroy it.
 pub(crate) const DRAINING: &str = "infrakit.io/draining";
 /// The annotation of a Node whose drain has completed, so that its machine is about to be destroyed.
@@ -17,6 +19,8 @@ pub(crate) const MAINTAINED: &str = "infrakit.io/maintained";
 /// The annotation of a Node in maintenance. It is `true` if the Node was cordoned before, and then stays so afterwards.
 const WAS_CORDONED: &str = "infrakit.io/was-cordoned";
 
+/// The annotation of a Node that a drain has taken out of its load balancers, with the time until which the drain waits for them.
+pub(crate) const EXCLUDED_UNTIL: &str = "infrakit.io/excluded-until";
 /// The annotation with the time of the first eviction.
 pub(crate) const EVICTING_SINCE: &str = "infrakit.io/evicting-since";
 /// The annotation with the time from which a drain has waited only for VolumeAttachments.
@@ -36,7 +40,17 @@ pub(crate) fn undo_drain(node: &Node) -> Value {
     if node.annotations().contains_key(CORDONED) {
         patch["spec"] = json!({"unschedulable": null});
     }
+    if !node.annotations().contains_key(WAS_CORDONED) {
+        undo_exclusion(node, &mut patch);
+    }
     patch
+}
+
+fn undo_exclusion(node: &Node, patch: &mut Value) {
+    if node.annotations().contains_key(EXCLUDED_UNTIL) {
+        patch["metadata"]["annotations"][EXCLUDED_UNTIL] = Value::Null;
+        patch["metadata"]["labels"] = json!({NO_LOAD_BALANCERS_LABEL: null});
+    }
 }
 
 /// A repeated call keeps what the first one has recorded.
@@ -54,6 +68,7 @@ pub(crate) fn leave_maintenance(node: &Node) -> Value {
     if node.annotations().get(WAS_CORDONED).is_none_or(|it| it != "true") {
         patch["spec"] = json!({"unschedulable": null});
     }
+    undo_exclusion(node, &mut patch);
     patch
 }
 

@@ -1,4 +1,4 @@
-//! Takes a machine out of the cluster: evicts its pods, removes its etcd member, and deletes its Node when the machine is gone.
+//! Takes a machine out of the cluster: out of its load balancers, then its pods, its etcd member, and its Node when the machine is gone.
 //!
 //! Each step looks at the cluster again, so a call can be interrupted anywhere and repeated. An error makes the managers keep the
 //! machine and call again.
@@ -20,17 +20,34 @@ use crate::cordon::{
     CORDONED, DETACHING_SINCE, DRAINED, DRAINING, EVICTING_SINCE, MAINTAINED, enter_maintenance,
     leave_maintenance,
 };
+use crate::load_balancers;
 use crate::machine::{Machine, belongs_to_node, readiness};
 use crate::properties::{Properties, Role};
 
 /// A broken CSI driver must not block replacements. The plugins of both `CloudProvider`s keep the volumes of a destroyed machine.
 const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
-/// How long one call waits for pods to end.
+/// How long one call waits for load balancers and pods.
 const EVICTION_WAIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_CONCURRENT_EVICTIONS: usize = 16;
+/// The time that a kubelet may need, after the grace period, to kill a pod and unmount its volumes.
+const KILL_DELAY: SignedDuration = SignedDuration::from_secs(30);
 /// A pod that still exists this long after its grace period is held by a finalizer, and no longer runs.
 const STUCK_AFTER: SignedDuration = SignedDuration::from_mins(5);
+
+/// Why a drain has not completed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Unfinished {
+    pub(crate) why: String,
+    /// The managers then wait even where they would give up on a refusal, as when a whole group is destroyed.
+    pub(crate) is_in_grace_period: bool,
+}
+
+impl From<String> for Unfinished {
+    fn from(why: String) -> Self {
+        Self { why, is_in_grace_period: false }
+    }
+}
 
 /// The message of a drain that waits for the Node's own pods or volumes. Replacing another machine would not end that wait.
 fn held(why: &str) -> String {
@@ -135,45 +152,85 @@ async fn check_attachments_gone(api: &ApiServer, node: &Node, remaining: &[Pod])
     Err(held(&format!("waiting for the volume {volume} to detach")))
 }
 
-async fn evict_all(api: &ApiServer, name: &str, properties: &Properties) -> Result<(), String> {
+/// Whether the pod has been told to end, and may still be doing so in an orderly way. A pod that came during the drain does not
+/// count, because its controller could send one after another.
+fn is_in_grace_period(pod: &Pod, drained_since: Timestamp, now: Timestamp) -> bool {
+    // The deletion timestamp is the end of the grace period.
+    pod.metadata.deletion_timestamp.as_ref().is_some_and(|end| now < end.0 + KILL_DELAY)
+        && pod.creation_timestamp().is_none_or(|created| created.0 <= drained_since)
+}
+
+fn pod_name(pod: &Pod) -> String {
+    format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any())
+}
+
+/// Evicts the pods that have not been told to end. An error is the first refusal.
+async fn evict(api: &ApiServer, pods: &[Pod]) -> Result<(), String> {
+    let running = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let evictions = running.map(|pod| async move {
+        let evicted = api.evict(&pod.namespace().unwrap_or_default(), &pod.name_any()).await;
+        evicted.map_err(|why| format!("cannot evict the pod {}: {why}", pod_name(pod)))
+    });
+    let results: Vec<_> =
+        stream::iter(Vec::from_iter(evictions)).buffered(MAX_CONCURRENT_EVICTIONS).collect().await;
+    results.into_iter().collect()
+}
+
+async fn leave_load_balancers(api: &ApiServer, node: &Node, deadline: Instant) -> Result<(), String> {
+    let now = Timestamp::now();
+    let until = load_balancers::exclude(api, node, now).await?;
+    if until <= now {
+        return Ok(());
+    }
+    let end = Instant::now() + until.duration_since(now).unsigned_abs();
+    tokio::time::sleep_until(end.min(deadline)).await;
+    if end > deadline {
+        return Err(held("waiting for the load balancers to stop using the Node"));
+    }
+    Ok(())
+}
+
+pub(crate) async fn evict_all(
+    api: &ApiServer,
+    name: &str,
+    properties: &Properties,
+) -> Result<(), Unfinished> {
+    let deadline = Instant::now() + EVICTION_WAIT;
     let Some(node) = api.node(name).await? else { return Ok(()) };
+    leave_load_balancers(api, &node, deadline).await?;
     let since =
         node.annotations().get(EVICTING_SINCE).and_then(|it| it.parse().ok()).unwrap_or_else(Timestamp::now);
     api.patch_node(name, json!({"metadata": {"annotations": {EVICTING_SINCE: since.to_string()}}})).await?;
-    let deadline = Instant::now() + EVICTION_WAIT;
     loop {
-        let (mut pods, remaining): (Vec<_>, Vec<_>) = api
+        let now = Timestamp::now();
+        let (pods, remaining): (Vec<_>, Vec<_>) = api
             .pods_on(name)
             .await?
             .into_iter()
-            .partition(|it| must_leave(it, Timestamp::now()) && !has_returned(it, since));
+            .partition(|it| must_leave(it, now) && !has_returned(it, since));
         let Some(first) = pods.first() else {
-            return match properties.fields.cloud_provider {
-                Some(_) => check_attachments_gone(api, &node, &remaining).await,
-                None => check_detached(api, &node, &remaining).await,
-            };
+            match properties.fields.cloud_provider {
+                Some(_) => check_attachments_gone(api, &node, &remaining).await?,
+                None => check_detached(api, &node, &remaining).await?,
+            }
+            return Ok(());
         };
-        let waiting = format!(
-            "waiting for pods to terminate ({} left), such as {}/{}",
-            pods.len(),
-            first.namespace().unwrap_or_default(),
-            first.name_any()
-        );
-        let evict = |pod: Pod| async move {
-            let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
-            api.evict(&namespace, &name)
-                .await
-                .map_err(|why| format!("cannot evict the pod {namespace}/{name}: {why}"))
+        let mut why = match evict(api, &pods).await {
+            // A refusal is returned immediately, so that `infrakit why` shows it.
+            Err(refusal) => refusal,
+            Ok(()) if Instant::now() >= deadline => {
+                format!("waiting for pods to terminate ({} left), such as {}", pods.len(), pod_name(first))
+            }
+            Ok(()) => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
         };
-        pods.retain(|it| it.metadata.deletion_timestamp.is_none());
-        let results: Vec<_> =
-            stream::iter(pods).map(evict).buffered(MAX_CONCURRENT_EVICTIONS).collect().await;
-        // A refusal is returned immediately, so that `infrakit why` shows it.
-        results.into_iter().collect::<Result<(), String>>().map_err(|why| held(&why))?;
-        if Instant::now() >= deadline {
-            return Err(held(&waiting));
+        let ending = pods.iter().find(|pod| is_in_grace_period(pod, since, now));
+        if let Some(ending) = ending {
+            why += &format!("; the pod {} {} in its grace period", pod_name(ending), spi::STILL_RUNNING);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        return Err(Unfinished { why: held(&why), is_in_grace_period: ending.is_some() });
     }
 }
 
@@ -184,7 +241,7 @@ impl Cluster<'_> {
             || self.topology.control_plane().map_or(!self.context.incomplete, |it| it.destroying)
     }
 
-    pub(crate) async fn drain(&self, machine: &Machine) -> Result<(), String> {
+    pub(crate) async fn drain(&self, machine: &Machine) -> Result<(), Unfinished> {
         if self.is_absent() {
             return Ok(());
         }
@@ -201,10 +258,10 @@ impl Cluster<'_> {
             self.check_proxies_know(&membership, &machine.node).await?;
         }
         self.evict_for_good(machine).await?;
-        self.remove_member(machine).await
+        Ok(self.remove_member(machine).await?)
     }
 
-    async fn evict_for_good(&self, machine: &Machine) -> Result<(), String> {
+    async fn evict_for_good(&self, machine: &Machine) -> Result<(), Unfinished> {
         let api = self.api().await?;
         let Some(node) = api.node(&machine.node).await? else { return Ok(()) };
         let mut patch = json!({"spec": {"unschedulable": true}, "metadata": {"annotations": {DRAINING: Timestamp::now().to_string()}}});
@@ -216,7 +273,7 @@ impl Cluster<'_> {
         if !machine.is_stopped && readiness(&node).0 == "True" {
             evict_all(&api, &machine.node, &self.properties).await?;
         }
-        api.patch_node(&machine.node, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await
+        Ok(api.patch_node(&machine.node, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await?)
     }
 
     async fn remove_member(&self, machine: &Machine) -> Result<(), String> {
@@ -242,7 +299,7 @@ impl Cluster<'_> {
         self.api().await?.delete_node(&machine.node).await
     }
 
-    pub(crate) async fn enter_maintenance(&self, machine: &Machine) -> Result<(), String> {
+    pub(crate) async fn enter_maintenance(&self, machine: &Machine) -> Result<(), Unfinished> {
         let api = self.api().await?;
         let mut patch = enter_maintenance(&api.node(&machine.node).await?.unwrap_or_default());
         if self.role == Role::Worker {

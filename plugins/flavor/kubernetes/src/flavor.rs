@@ -15,6 +15,7 @@ use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpe
 use crate::api::ADMINS;
 use crate::cluster::{Cluster, Shared, not_yet};
 use crate::cluster_settings::ClusterSettings;
+use crate::drain::Unfinished;
 use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
@@ -43,11 +44,17 @@ fn machine(instance: &Description) -> Result<Machine, Error> {
 }
 
 /// Runs a step that is safe to interrupt. [`Class::Conflict`] makes the managers keep the machine for as long as the step fails.
-async fn step(what: String, work: impl Future<Output = Result<(), String>>) -> Result<(), Error> {
-    let result = tokio::time::timeout(CALL_TIMEOUT, work)
-        .await
-        .unwrap_or_else(|_| Err("timed out waiting for the API server or etcd".into()));
-    result.map_err(|why| Error::new(Class::Conflict, format!("kubernetes: {what}: {why}")))
+async fn step<E: Into<Unfinished>>(
+    what: String,
+    work: impl Future<Output = Result<(), E>>,
+) -> Result<(), Error> {
+    let unfinished: Unfinished = match tokio::time::timeout(CALL_TIMEOUT, work).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.into(),
+        Err(_) => "timed out waiting for the API server or etcd".to_owned().into(),
+    };
+    let class = if unfinished.is_in_grace_period { Class::Unsure } else { Class::Conflict };
+    Err(Error::new(class, format!("kubernetes: {what}: {}", unfinished.why)))
 }
 
 impl Flavor {

@@ -25,6 +25,7 @@ mod inventory;
 mod keys;
 mod kubeadm;
 mod kubeconfig;
+mod load_balancers;
 mod machine;
 mod membership;
 mod node_labels;

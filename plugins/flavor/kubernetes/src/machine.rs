@@ -26,6 +26,8 @@ pub(crate) const BOOT_LABEL: &str = "infrakit.io/boot";
 pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The key of a control-plane Node's role label, and of its default taint.
 pub(crate) const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+/// Keeps a Node out of the Services' load balancers. kubeadm sets it on the control plane.
+pub(crate) const NO_LOAD_BALANCERS_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// Hashes of the addresses that the machine's local proxy knows.
 pub(crate) const PROXY_LABEL: &str = "infrakit.io/proxy";
 

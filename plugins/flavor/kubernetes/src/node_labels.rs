@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::machine::{BOOT_LABEL, CONTROL_PLANE_LABEL, Machine, ZONE_LABEL};
+use crate::machine::{BOOT_LABEL, CONTROL_PLANE_LABEL, Machine, NO_LOAD_BALANCERS_LABEL, ZONE_LABEL};
 use crate::properties::{Properties, is_label};
 
 /// Bounds the duration of a review. The next health checks report the other Nodes again.
@@ -25,8 +25,7 @@ pub(crate) fn restore_role(node: &Node, properties: &Properties) -> Option<Value
     if node.labels().contains_key(CONTROL_PLANE_LABEL) || boot.is_some_and(|it| it != "finished") {
         return None;
     }
-    let labels =
-        json!({CONTROL_PLANE_LABEL: "", "node.kubernetes.io/exclude-from-external-load-balancers": ""});
+    let labels = json!({CONTROL_PLANE_LABEL: "", NO_LOAD_BALANCERS_LABEL: ""});
     // The patch replaces the list of taints, so it must fail if the Node has changed.
     let mut patch = json!({"metadata": {"labels": labels, "resourceVersion": node.resource_version()}});
     if let Some(taint) = missing_taint(node, properties) {

@@ -68,14 +68,21 @@ impl FakeApi {
         let mut objects = self.objects.lock().unwrap();
         let [plural, name, ..] = *components else {
             let fields = query.split('&').find_map(|it| it.strip_prefix("fieldSelector="));
-            let is_listed =
-                |it: &&Value| is_of(it, components[0]) && fields.is_none_or(|all| has_fields(it, all));
+            let absent_label = query.split('&').find_map(|it| it.strip_prefix("labelSelector=!"));
+            let is_listed = |it: &&Value| {
+                is_of(it, components[0])
+                    && fields.is_none_or(|all| has_fields(it, all))
+                    && absent_label.is_none_or(|key| it["metadata"]["labels"][key].is_null())
+            };
             return (200, json!({"metadata": {}, "items": Vec::from_iter(objects.iter().filter(is_listed))}));
         };
         let Some(object) = objects.iter_mut().find(|it| is_of(it, plural) && it["metadata"]["name"] == name)
         else {
             return failure(404, "NotFound");
         };
+        if path.ends_with("/eviction") {
+            return (201, json!({"status": "Success"}));
+        }
         if head.method == http::Method::PATCH {
             *object = kit::merge_patch::merged(object.clone(), body.as_object().unwrap());
         }
