@@ -66,15 +66,25 @@ def roll_workers(cluster):
 
 
 def certificates(cluster):
-    """One API server gets a certificate that is near its end."""
-    renew = """cd /etc/kubernetes/pki
-        openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -out new.crt \\
-            -not_before "$(date -ud '-300 days' +%Y%m%d%H%M%SZ)" -not_after "$(date -ud '+65 days' +%Y%m%d%H%M%SZ)"
-        mv new.crt apiserver.crt"""
-    with cluster.writer().running():
-        on(ADDRESSES[1], "sh", "-ec", renew)
-        cluster.until_replaced(machines()[ADDRESSES[1]])
-    return "a machine with 65 of 365 days left was replaced"
+    """Two API servers get a certificate that is near its end. Their machines must stay, and have all certificates renewed."""
+    shorten = """cd /etc/kubernetes/pki
+        for name in apiserver-kubelet-client:ca etcd/peer:etcd/ca apiserver:ca; do
+            openssl x509 -in "${name%:*}.crt" -CA "${name#*:}.crt" -CAkey "${name#*:}.key" -out new.crt \\
+                -not_before "$(date -ud '-300 days' +%Y%m%d%H%M%SZ)" -not_after "$(date -ud '+65 days' +%Y%m%d%H%M%SZ)"
+            mv new.crt "${name%:*}.crt"
+        done"""
+    are_renewed = """cd /etc/kubernetes/pki
+        for file in *.crt etcd/*.crt; do openssl x509 -in "$file" -noout -checkend $((360 * 86400)) >/dev/null || echo "$file"; done"""
+    attempts = "/api/v1/namespaces/kube-system/pods?fieldSelector=metadata.name%3Dinfrakit-renew-certificates"
+    before, shortened = machines(), ADDRESSES[:2]
+    with cluster.writer().running() as writer:
+        for address in shortened:
+            on(address, "sh", "-ec", shorten)
+        until("the certificates are renewed", lambda: not any(on(it, "sh", "-ec", are_renewed) for it in shortened), timeout=300)
+        until("the renewal has ended", lambda: not cluster.api.call(attempts)["items"], timeout=120)
+        cluster.until_whole()
+    check(machines() == before, "a machine was replaced")
+    return f"two machines with 65 of 365 days left were renewed in place; {writer}"
 
 
 def upgrade(cluster):

@@ -1,5 +1,7 @@
 //! The configuration that kubeadm gets on a machine. kubeadm reads YAML, of which JSON is a subset.
 
+use std::net::IpAddr;
+
 use kit::merge_patch::merged;
 use serde_json::{Map, Value, json};
 
@@ -32,6 +34,25 @@ fn cluster_configuration(properties: &Properties) -> Value {
         "networking": {"podSubnet": network.pod_subnet, "serviceSubnet": network.service_subnet},
     });
     merged(base, &properties.fields.kubeadm.cluster_configuration)
+}
+
+/// The documents for `kubeadm certs renew`. They have few settings, because the machine's kubeadm may be older than `Version`.
+pub(crate) fn renewal(properties: &Properties, node: &str, address: IpAddr, version: &str) -> String {
+    let init = json!({
+        "apiVersion": API_VERSION,
+        "kind": "InitConfiguration",
+        "localAPIEndpoint": {"advertiseAddress": address},
+        "nodeRegistration": {"name": node},
+    });
+    let mut cluster = cluster_configuration(properties);
+    let needed =
+        ["apiVersion", "kind", "certificateValidityPeriod", "certificatesDir", "encryptionAlgorithm"];
+    cluster
+        .as_object_mut()
+        .into_iter()
+        .for_each(|fields| fields.retain(|name, _| needed.contains(&name.as_str())));
+    cluster["kubernetesVersion"] = version.into();
+    format!("{init}\n---\n{cluster}\n")
 }
 
 impl Registration<'_> {

@@ -7,6 +7,7 @@
 mod add_ons;
 mod api;
 mod caches;
+mod certificates;
 mod cloud_controller;
 mod cluster;
 mod cluster_settings;

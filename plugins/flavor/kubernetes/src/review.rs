@@ -1,9 +1,8 @@
 //! Looks at a whole group: when its rollout must wait, what `infrakit doctor` reports, and the housekeeping of the cluster.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
@@ -12,9 +11,8 @@ use spi::{Finding, Review};
 use crate::api::ApiServer;
 use crate::cluster::Cluster;
 use crate::cordon::{DRAINED, DRAINING, MAINTAINED, undo_drain};
-use crate::keys::{self, DAY, KeyKind};
 use crate::machine::{
-    CONTROL_PLANE_LABEL, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_knows, readiness,
+    CONTROL_PLANE_LABEL, GROUP_LABEL, PROXY_LABEL, SLOT_LABEL, group_label, proxy_knows, readiness,
 };
 use crate::membership::{JOIN_TIMEOUT, Member, Membership};
 use crate::node_labels::restore_role;
@@ -24,17 +22,11 @@ use crate::script::ESTABLISHED_MARKER;
 
 /// The managers repeat a drain at least every 30 s. After this long without one, the rollout was paused or aborted.
 const DRAIN_ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(3);
-const AUTHORITY_WARNING: Duration = DAY.saturating_mul(180);
 const RECOVERY_STEPS: &str = "no machine is replaced until etcd has a quorum. \
     1. Start the stopped control-plane machines, and check that the managers can reach port 2379 on them. \
     2. If most are lost for good, pause the group, copy /var/lib/etcd on a surviving machine, add --force-new-cluster to the command in its \
     /etc/kubernetes/manifests/etcd.yaml, wait for the API to answer, remove the flag, and resume the group. \
     3. If no machine survives, create a new cluster; see \"Recover from a lost quorum\" in docs/kubernetes.md";
-
-/// A machine is replaced in the last quarter of its certificates' lifetime, which is 91 days with kubeadm's default.
-pub(crate) fn is_due(now: Timestamp, (from, until): (Timestamp, Timestamp)) -> bool {
-    until.duration_since(now) < until.duration_since(from) / 4
-}
 
 /// The Nodes whose machines are gone although `Lost` was never called, as happens when the leader fails at that moment. Their
 /// kubelets are silent, and they were either drained for destruction or have a working successor. A working etcd member proves
@@ -165,7 +157,7 @@ impl Cluster<'_> {
             ));
         }
         self.store(&Record { turn, voters, ..record.clone() });
-        self.check_certificates(&membership, review).await;
+        review.findings.extend(self.review_certificates(&membership).await);
         self.check_can_replace(review).await;
         let followed =
             if self.proxies_follow() { self.review_proxies(&membership, review).await } else { Ok(()) };
@@ -183,9 +175,8 @@ impl Cluster<'_> {
 
     /// No healthy machine is given up while its replacement could not become ready.
     async fn check_can_replace(&self, review: &mut Review) {
-        let replaces =
-            !review.replace.is_empty() || self.topology.control_plane().is_some_and(|it| it.rolling);
-        if !replaces && !self.context.read_only {
+        let is_rolling = self.topology.control_plane().is_some_and(|it| it.rolling);
+        if !is_rolling && !self.context.read_only {
             return;
         }
         let webhook = async { self.api().await.ok()?.failing_webhook().await };
@@ -196,41 +187,7 @@ impl Cluster<'_> {
         });
         for problem in add_ons.into_iter().chain(webhook) {
             review.hold = problem.to_string();
-            review.replace.clear();
             review.findings.push(Finding::bad(problem.what, problem.remedy));
-        }
-    }
-
-    async fn check_certificates(&self, membership: &Membership, review: &mut Review) {
-        let Ok(clients) = self.clients() else { return };
-        let (now, api) = (Timestamp::now(), &clients.api);
-        let validity = |member: &Member| {
-            let (name, address) = (member.name.clone(), member.address);
-            async move { Some((api.certificate(address?).await?, name)) }
-        };
-        let all = join_all(membership.healthy().map(validity).collect::<Vec<_>>()).await;
-        if let Some(((_, until), node)) = all.into_iter().flatten().filter(|(it, _)| is_due(now, *it)).min() {
-            let remedy = "InfraKit replaces the machine once the group is healthy, unless it is protected or the only control-plane machine; \
-                 otherwise run `kubeadm certs renew all` on it";
-            review
-                .findings
-                .push(Finding::bad(format!("the certificates of the Node {node} expire at {until}"), remedy));
-            if review.hold.is_empty() {
-                review.replace.insert(NODE_TAG.to_owned(), node);
-            }
-        }
-        for kind in KeyKind::ALL {
-            let until = self.key(kind).ok().and_then(|it| keys::validity(&it.der())).map(|(_, until)| until);
-            if let Some(until) = until.filter(|it| *it < now + AUTHORITY_WARNING) {
-                let what = format!(
-                    "the certificate authority in `{}` expires at {until}",
-                    self.secret_name(kind.secret())
-                );
-                review.findings.push(Finding::bad(
-                    what,
-                    "move the workloads to a new cluster; the plugin cannot rotate a CA",
-                ));
-            }
         }
     }
 

@@ -4,6 +4,7 @@ mod add_ons;
 mod api_server;
 mod assigned;
 mod boot_script;
+mod certificates;
 mod drains;
 mod following;
 mod founding;

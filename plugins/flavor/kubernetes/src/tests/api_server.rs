@@ -66,6 +66,12 @@ impl FakeApi {
             path.split('/').skip(if path.starts_with("/api/") { 3 } else { 4 }).collect();
         let components = if components[0] == "namespaces" { &components[2..] } else { &components[..] };
         let mut objects = self.objects.lock().unwrap();
+        if head.method == http::Method::POST && components.len() == 1 {
+            if !query.contains("dryRun") {
+                objects.push(body.clone());
+            }
+            return (201, body);
+        }
         let [plural, name, ..] = *components else {
             let fields = query.split('&').find_map(|it| it.strip_prefix("fieldSelector="));
             let absent_label = query.split('&').find_map(|it| it.strip_prefix("labelSelector=!"));
@@ -86,6 +92,10 @@ impl FakeApi {
         if head.method == http::Method::PATCH {
             *object = kit::merge_patch::merged(object.clone(), body.as_object().unwrap());
         }
-        (200, object.clone())
+        let object = object.clone();
+        if head.method == http::Method::DELETE {
+            objects.retain(|other| *other != object);
+        }
+        (200, object)
     }
 }

@@ -7,7 +7,7 @@ use crate::cordon::{DRAINED, DRAINING, MAINTAINED, undo_drain};
 use crate::drain::{detaching_volume, has_returned, must_leave};
 use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name, proxy_hash, proxy_knows, short_hash};
 use crate::membership::{Member, Membership};
-use crate::review::{is_due, stale_nodes};
+use crate::review::stale_nodes;
 
 fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> Node {
     let metadata = json!({"name": name, "creationTimestamp": format!("{year}-01-01T00:00:00Z"),
@@ -87,15 +87,6 @@ fn a_drain_waits_for_the_pods_that_can_move() {
             serde_json::from_value(json!({"metadata": metadata, "status": {"phase": phase}})).unwrap();
         assert_eq!(must_leave(&pod, now), leaves, "{metadata} {phase}");
     }
-}
-
-#[test]
-fn certificates_are_due_in_their_last_quarter() {
-    let day = |number: i64| Timestamp::from_second(number * 86_400).unwrap();
-    assert_eq!(
-        [0, 273, 274, 400].map(|now| is_due(day(now), (day(0), day(365)))),
-        [false, false, true, true]
-    );
 }
 
 #[test]
