@@ -20,6 +20,7 @@ use crate::membership::Membership;
 use crate::properties::{Network, Properties, Role};
 use crate::record::{self, Record, Turn};
 use crate::roster::Roster;
+use crate::stale_nodes::RecentMembers;
 use crate::topology::{Topology, scope_name};
 use crate::volumes::Pods;
 use crate::watch::{Mirrors, Tables};
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
     pub(crate) inventories: Mirrors<Inventory>,
     pub(crate) pods: Mirrors<Pods>,
+    pub(crate) recent_members: RecentMembers,
     pub(crate) add_ons: AddOnMemory,
 }
 
@@ -60,6 +62,7 @@ impl Default for Shared {
             missing_zones: Mutex::default(),
             inventories: Mirrors::default(),
             pods: Mirrors::default(),
+            recent_members: RecentMembers::default(),
             add_ons: AddOnMemory::default(),
         }
     }

@@ -234,6 +234,22 @@ pub(crate) async fn evict_all(
     }
 }
 
+/// Begins or continues the drain of a Node whose machine is to go. Returns the Node as it was, if it exists.
+async fn cordon(api: &ApiServer, name: &str) -> Result<Option<Node>, String> {
+    let Some(node) = api.node(name).await? else { return Ok(None) };
+    let mut annotations = json!({DRAINING: Timestamp::now().to_string()});
+    if node.spec.as_ref().and_then(|it| it.unschedulable) != Some(true) {
+        annotations[CORDONED] = "true".into();
+    }
+    api.patch_node(name, json!({"spec": {"unschedulable": true}, "metadata": {"annotations": annotations}}))
+        .await?;
+    Ok(Some(node))
+}
+
+async fn mark_drained(api: &ApiServer, name: &str) -> Result<(), String> {
+    api.patch_node(name, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await
+}
+
 impl Cluster<'_> {
     /// Whether there is no cluster to protect: it never came up, or its control plane is being destroyed.
     fn is_absent(&self) -> bool {
@@ -249,8 +265,15 @@ impl Cluster<'_> {
             return self.evict_for_good(machine).await;
         }
         let membership = self.membership().await?;
-        // Without an etcd member, the machine's kubelet has no API server and cannot end its pods.
-        let Some(member) = membership.of(&machine.node, self.turn()) else { return Ok(()) };
+        let Some(member) = membership.of(&machine.node, self.turn()) else {
+            // Without an etcd member, the machine's kubelet has no API server and cannot end its pods. The marks keep the Node
+            // of a machine that is preserved, but a control plane without any API server must still be able to heal.
+            let Ok(api) = self.api().await else { return Ok(()) };
+            if cordon(&api, &machine.node).await?.is_some() {
+                mark_drained(&api, &machine.node).await?;
+            }
+            return Ok(());
+        };
         membership.check_removal(member, self.members_needed(&machine.node)?)?;
         // A predecessor that misses one request under load may still be the only server that a proxy knows.
         let is_succeeded = self.roster().is_some_and(|it| it.may_have_successor(&machine.node));
@@ -263,17 +286,12 @@ impl Cluster<'_> {
 
     async fn evict_for_good(&self, machine: &Machine) -> Result<(), Unfinished> {
         let api = self.api().await?;
-        let Some(node) = api.node(&machine.node).await? else { return Ok(()) };
-        let mut patch = json!({"spec": {"unschedulable": true}, "metadata": {"annotations": {DRAINING: Timestamp::now().to_string()}}});
-        if node.spec.as_ref().and_then(|it| it.unschedulable) != Some(true) {
-            patch["metadata"]["annotations"][CORDONED] = "true".into();
-        }
-        api.patch_node(&machine.node, patch).await?;
+        let Some(node) = cordon(&api, &machine.node).await? else { return Ok(()) };
         // A dead machine never confirms an eviction, and a budget would protect pods that no longer run.
         if !machine.is_stopped && readiness(&node).0 == "True" {
             evict_all(&api, &machine.node, &self.properties).await?;
         }
-        Ok(api.patch_node(&machine.node, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await?)
+        Ok(mark_drained(&api, &machine.node).await?)
     }
 
     async fn remove_member(&self, machine: &Machine) -> Result<(), String> {

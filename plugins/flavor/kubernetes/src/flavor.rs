@@ -211,7 +211,10 @@ impl Flavors for Flavor {
 
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
         Ok(match machine(instance) {
-            Ok(machine) => self.cluster(properties)?.health(&machine).await,
+            Ok(machine) => {
+                self.shared.recent_members.note(&[&machine.node]);
+                self.cluster(properties)?.health(&machine).await
+            }
             Err(error) => Verdict::new(Health::Unknown, error.message),
         })
     }
@@ -262,6 +265,7 @@ impl Flavors for Flavor {
         members: &[VolumeQuery],
     ) -> Result<Option<Vec<VolumeReport>>, Error> {
         let nodes = node_names(members);
+        self.shared.recent_members.note(&nodes);
         if nodes.is_empty() {
             return Ok(Some(Vec::new()));
         }

@@ -39,6 +39,7 @@ mod review;
 mod roster;
 mod script;
 mod snapshot;
+mod stale_nodes;
 #[cfg(test)]
 mod tests;
 mod topology;

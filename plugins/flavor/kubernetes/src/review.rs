@@ -10,7 +10,7 @@ use spi::{Finding, Review};
 
 use crate::api::ApiServer;
 use crate::cluster::Cluster;
-use crate::cordon::{DRAINED, DRAINING, MAINTAINED, undo_drain};
+use crate::cordon::{DRAINING, undo_drain};
 use crate::machine::{
     CONTROL_PLANE_LABEL, GROUP_LABEL, PROXY_LABEL, SLOT_LABEL, group_label, proxy_knows, readiness,
 };
@@ -19,6 +19,7 @@ use crate::node_labels::restore_role;
 use crate::properties::{Role, problem};
 use crate::record::Record;
 use crate::script::ESTABLISHED_MARKER;
+use crate::stale_nodes::{delete_unless_kept, stale_nodes};
 
 /// The managers repeat a drain at least every 30 s. After this long without one, the rollout was paused or aborted.
 const DRAIN_ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(3);
@@ -27,24 +28,6 @@ const RECOVERY_STEPS: &str = "no machine is replaced until etcd has a quorum. \
     2. If most are lost for good, pause the group, copy /var/lib/etcd on a surviving machine, add --force-new-cluster to the command in its \
     /etc/kubernetes/manifests/etcd.yaml, wait for the API to answer, remove the flag, and resume the group. \
     3. If no machine survives, create a new cluster; see \"Recover from a lost quorum\" in docs/kubernetes.md";
-
-/// The Nodes whose machines are gone although `Lost` was never called, as happens when the leader fails at that moment. Their
-/// kubelets are silent, and they were either drained for destruction or have a working successor. A working etcd member proves
-/// that the machine still exists: its drain may have failed at the removal of that member.
-pub(crate) fn stale_nodes<'a>(nodes: &'a [Node], membership: &Membership) -> Vec<&'a Node> {
-    let slot = |node: &Node| [GROUP_LABEL, SLOT_LABEL].map(|key| node.labels().get(key).cloned());
-    let is_successor = |new: &Node, old: &Node| {
-        slot(new) == slot(old)
-            && !old.annotations().contains_key(MAINTAINED)
-            && readiness(new).0 == "True"
-            && new.creation_timestamp() > old.creation_timestamp()
-    };
-    let is_replaced = |old: &Node| {
-        old.annotations().contains_key(DRAINED) || nodes.iter().any(|new| is_successor(new, old))
-    };
-    let runs_etcd = |node: &Node| membership.healthy().any(|it| it.name == node.name_any());
-    nodes.iter().filter(|it| readiness(it).0 == "Unknown" && is_replaced(it) && !runs_etcd(it)).collect()
-}
 
 pub(crate) fn etcd_findings(membership: &Membership) -> Vec<Finding> {
     let troubled = || membership.0.iter().filter_map(|it| Some((it, it.trouble.as_ref()?)));
@@ -225,18 +208,16 @@ impl Cluster<'_> {
                 api.patch_node(&node.name_any(), patch).await?;
             }
         }
-        tidy_nodes(&api, &nodes, membership).await?;
+        let mut former = stale_nodes(&nodes, membership, &self.shared.recent_members);
         // `Lost` is missed when the leader's own machine is lost, and the first machine's Node has no slot by which to find a successor.
-        for node in &nodes {
-            let name = node.name_any();
-            if node.labels().contains_key(CONTROL_PLANE_LABEL)
+        former.extend(nodes.iter().filter(|node| {
+            has_left_etcd(node, membership)
                 && node.labels().get(GROUP_LABEL).is_some_and(|it| it == group_label(&self.context.group))
-                && membership.of(&name, None).is_none()
-                && self.roster().is_some_and(|it| !it.may_have(&name))
-            {
-                api.delete_node(&name).await?;
-            }
-        }
+                && self.roster().is_some_and(|it| !it.may_have(&node.name_any()))
+        }));
+        delete_unless_kept(&api, &former).await?;
+        let nodes = Vec::from_iter(nodes.into_iter().filter(|node| !has_left_etcd(node, membership)));
+        undo_abandoned_drains(&api, &nodes).await?;
         api.create_role_bindings().await?;
         // kube-proxy must not be newer than any API server.
         match self.topology.control_plane().filter(|it| !it.rolling && !it.is_upgrading()) {
@@ -273,10 +254,12 @@ impl Cluster<'_> {
     }
 }
 
-async fn tidy_nodes(api: &ApiServer, nodes: &[Node], membership: &Membership) -> Result<(), String> {
-    for node in stale_nodes(nodes, membership) {
-        api.delete_node(&node.name_any()).await?;
-    }
+/// Such a machine is gone, or is kept only for its data. It must get no pods, and must not hold up an upgrade.
+fn has_left_etcd(node: &Node, membership: &Membership) -> bool {
+    node.labels().contains_key(CONTROL_PLANE_LABEL) && membership.of(&node.name_any(), None).is_none()
+}
+
+async fn undo_abandoned_drains(api: &ApiServer, nodes: &[Node]) -> Result<(), String> {
     for node in nodes.iter().filter(|it| readiness(it).0 == "True") {
         let drained = node.annotations().get(DRAINING).and_then(|it| it.parse::<Timestamp>().ok());
         if drained.is_some_and(|at| Timestamp::now().duration_since(at) > DRAIN_ABANDONED_AFTER) {

@@ -15,7 +15,7 @@ use crate::cordon::is_cordoned_by_user;
 use crate::machine::{BOOT_LABEL, NODE_TAG};
 use persistent::Persistent;
 use pod::PodStorage;
-pub(crate) use read::{Pods, Storage};
+pub(crate) use read::{MAX_LISTED_NODES, Pods, Storage};
 
 /// The users of each volume of one Node, by the volume's name.
 type Users = BTreeMap<String, BTreeSet<String>>;
@@ -45,11 +45,7 @@ pub(crate) fn node_names(members: &[VolumeQuery]) -> Vec<&str> {
 impl Storage {
     /// The reports of the members that have a Node.
     pub(crate) fn reports(&self, members: &[VolumeQuery]) -> Vec<VolumeReport> {
-        let volumes: BTreeMap<String, Persistent> = self
-            .volumes
-            .iter()
-            .map(|it| (format!("pv/{}", it.name_any()), Persistent::of(it, &self.claims)))
-            .collect();
+        let volumes = self.persistent_volumes();
         let mut by_node = self.holdings(&volumes);
         let nodes: BTreeMap<String, _> = self.nodes.iter().map(|node| (node.name_any(), node)).collect();
         let report = |member: &VolumeQuery| {
@@ -77,6 +73,19 @@ impl Storage {
             })
         };
         members.iter().filter_map(report).collect()
+    }
+
+    pub(crate) fn nodes_with_data(&self) -> BTreeSet<String> {
+        let by_node = self.holdings(&self.persistent_volumes());
+        by_node.into_iter().filter(|(_, holdings)| !holdings.data.is_empty()).map(|(node, _)| node).collect()
+    }
+
+    /// By their names in a report.
+    fn persistent_volumes(&self) -> BTreeMap<String, Persistent<'_>> {
+        self.volumes
+            .iter()
+            .map(|it| (format!("pv/{}", it.name_any()), Persistent::of(it, &self.claims)))
+            .collect()
     }
 
     fn holdings(&self, volumes: &BTreeMap<String, Persistent>) -> BTreeMap<String, Holdings> {

@@ -1,13 +1,18 @@
+use std::time::Duration;
+
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
 
+use super::api_server::FakeApi;
 use super::*;
 use crate::cordon::{DRAINED, DRAINING, MAINTAINED, undo_drain};
 use crate::drain::{detaching_volume, has_returned, must_leave};
-use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name, proxy_hash, proxy_knows, short_hash};
+use crate::machine::{
+    CONTROL_PLANE_LABEL, GROUP_LABEL, SLOT_LABEL, node_name, proxy_hash, proxy_knows, short_hash,
+};
 use crate::membership::{Member, Membership};
-use crate::review::stale_nodes;
+use crate::stale_nodes::{RecentMembers, delete_unless_kept, stale_nodes};
 
 fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> Node {
     let metadata = json!({"name": name, "creationTimestamp": format!("{year}-01-01T00:00:00Z"),
@@ -18,8 +23,50 @@ fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> N
     .unwrap()
 }
 
-fn stale_names(nodes: &[Node], members: Vec<Member>) -> Vec<String> {
-    stale_nodes(nodes, &Membership(members)).iter().map(|it| it.name_any()).collect()
+/// The managers have asked about these Nodes every ten seconds, for so many seconds.
+async fn asked_about(nodes: &[&str], seconds: u64) -> RecentMembers {
+    let members = RecentMembers::default();
+    members.note(nodes);
+    for _ in 0..seconds / 10 {
+        tokio::time::advance(Duration::from_secs(10)).await;
+        members.note(nodes);
+    }
+    members
+}
+
+fn stale_names(nodes: &[Node], etcd: Vec<Member>, members: &RecentMembers) -> Vec<String> {
+    stale_nodes(nodes, &Membership(etcd), members).iter().map(|it| it.name_any()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_of_a_member_stays_beside_its_successor() {
+    let nodes = [node("old", "0", 2020, "Unknown", json!({})), node("new", "0", 2021, "True", json!({}))];
+    for (asked, seconds, is_stale) in
+        [(&["old", "new"][..], 600, false), (&["new"], 30, false), (&[], 600, false), (&["new"], 60, true)]
+    {
+        let stale = stale_names(&nodes, Vec::new(), &asked_about(asked, seconds).await);
+        assert_eq!(!stale.is_empty(), is_stale, "{asked:?} for {seconds} s");
+    }
+}
+
+#[tokio::test]
+async fn the_node_of_a_machine_that_may_be_kept_stays_while_it_has_volumes() {
+    let volume = json!({"kind": "PersistentVolume", "metadata": {"name": "db"}, "spec": {"local": {"path": "/srv"},
+        "claimRef": {"namespace": "ns", "name": "db"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": SLOT_LABEL, "operator": "In", "values": ["0"]}]}]}}}});
+    for (slot, is_control_plane, annotations, stays) in [
+        ("0", false, json!({}), true),
+        ("0", true, json!({DRAINED: "true"}), true),
+        ("0", true, json!({}), false),
+        ("1", false, json!({DRAINED: "true"}), false),
+    ] {
+        let mut node = node("a", slot, 2020, "Unknown", annotations);
+        node.labels_mut().extend(is_control_plane.then(|| (CONTROL_PLANE_LABEL.into(), String::new())));
+        let api = FakeApi::with(&[json!(node), volume.clone()]);
+        delete_unless_kept(&api.server(), &[&node]).await.unwrap();
+        assert_eq!(api.server().node("a").await.unwrap().is_some(), stays, "{:?}", node.metadata);
+        assert!(api.objects.lock().unwrap().contains(&volume));
+    }
 }
 
 #[test]
@@ -34,11 +81,11 @@ fn a_drained_node_stays_while_its_etcd_member_works() {
         trouble,
     };
     let members = vec![member("running", None), member("gone", Some("unreachable".into()))];
-    assert_eq!(stale_names(&nodes, members), ["gone"]);
+    assert_eq!(stale_names(&nodes, members, &RecentMembers::default()), ["gone"]);
 }
 
-#[test]
-fn a_silent_node_is_stale_only_if_it_was_drained_or_has_a_working_successor() {
+#[tokio::test(start_paused = true)]
+async fn a_silent_node_is_stale_only_if_it_was_drained_or_has_a_working_successor() {
     let nodes = [
         node("replaced", "0", 2020, "Unknown", json!({})),
         node("successor", "0", 2021, "True", json!({})),
@@ -49,17 +96,18 @@ fn a_silent_node_is_stale_only_if_it_was_drained_or_has_a_working_successor() {
         node("blocked", "4", 2020, "Unknown", json!({DRAINING: "x"})),
         node("draining", "3", 2020, "True", json!({DRAINING: "x"})),
     ];
-    assert_eq!(stale_names(&nodes, Vec::new()), ["replaced", "destroyed"]);
+    let members = asked_about(&["successor", "silent-successor", "booting"], 60).await;
+    assert_eq!(stale_names(&nodes, Vec::new(), &members), ["replaced", "destroyed"]);
 }
 
-#[test]
-fn a_node_in_a_warm_pool_stays_when_its_slot_is_taken_until_it_is_destroyed() {
+#[tokio::test(start_paused = true)]
+async fn a_node_in_a_warm_pool_stays_when_its_slot_is_taken_until_it_is_destroyed() {
     let nodes = [
         node("stopped", "0", 2020, "Unknown", json!({MAINTAINED: "true"})),
         node("discarded", "0", 2020, "Unknown", json!({MAINTAINED: "true", DRAINED: "true"})),
         node("new", "0", 2021, "True", json!({})),
     ];
-    assert_eq!(stale_names(&nodes, Vec::new()), ["discarded"]);
+    assert_eq!(stale_names(&nodes, Vec::new(), &asked_about(&["new"], 60).await), ["discarded"]);
 }
 
 #[test]

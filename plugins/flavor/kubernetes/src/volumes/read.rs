@@ -16,7 +16,7 @@ use crate::api::{ApiServer, LIST_TIMEOUT, list, within};
 use crate::watch::{Table, Tables, Watches};
 
 /// The pods of more Nodes come from a watch. Listing them every few seconds would overload the API servers.
-const MAX_LISTED_NODES: usize = 8;
+pub(crate) const MAX_LISTED_NODES: usize = 8;
 
 /// By `NAMESPACE/NAME`.
 type PodsByName = BTreeMap<String, Arc<PodStorage>>;
@@ -45,6 +45,11 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
+    /// For at most [`MAX_LISTED_NODES`].
+    pub(crate) async fn of_few(api: &ApiServer, nodes: &[&str]) -> Result<Self, String> {
+        Self::read(api, nodes, async { Err("too many Nodes to list their pods".to_owned()) }).await
+    }
+
     /// Each listing is a consistent read, so it has every change from before the call. `watched` is awaited only for many `nodes`.
     pub(crate) async fn read(
         api: &ApiServer,
