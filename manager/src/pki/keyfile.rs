@@ -95,11 +95,17 @@ pub(crate) fn key_in(path: &Path, new: bool) -> io::Result<Key> {
             write_new(path, &key)?;
             Ok(key)
         }
-        Stored::Nothing | Stored::Locked(_) => {
+        Stored::Nothing => Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("{}: the file does not exist", path.display()),
+        )),
+        Stored::Locked(_) => {
             Err(io::Error::new(io::ErrorKind::NotFound, format!("{}: not a valid key", path.display())))
         }
     }
 }
+
+const MAX_FILE_BYTES: usize = 4096;
 
 /// The content of a key file.
 enum Stored {
@@ -110,8 +116,11 @@ enum Stored {
 
 fn read(path: &Path) -> io::Result<Stored> {
     let what = |kind, why: String| io::Error::new(kind, format!("{}: {why}", path.display()));
-    let text = match std::fs::read_to_string(path) {
-        Ok(text) => text,
+    let text = match spi::read_limited(path, MAX_FILE_BYTES) {
+        Ok(bytes) if bytes.len() > MAX_FILE_BYTES => {
+            return Err(what(io::ErrorKind::InvalidData, "the file is too large to be a key".into()));
+        }
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Stored::Nothing),
         Err(error) => return Err(what(error.kind(), error.to_string())),
     };
@@ -161,6 +170,13 @@ mod tests {
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("it is ours");
         std::fs::write(&path, "rubbish").expect("it is ours");
         assert!(key(dir.path(), true, None).is_err(), "it is never drawn anew");
+    }
+
+    #[test]
+    fn a_missing_or_endless_key_file_is_named_as_such() {
+        let error = |path: &str| key_in(Path::new(path), false).expect_err("it is no key").to_string();
+        assert!(error("/nonexistent/key").contains("does not exist"));
+        assert!(error("/dev/zero").contains("too large"));
     }
 
     #[test]
