@@ -32,7 +32,10 @@ pub(super) fn problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Problem> {
     if all.len() > MAX_ADD_ONS {
         return vec![problem(
             "AddOns",
-            format!("there are more than {MAX_ADD_ONS} add-ons"),
+            format!(
+                "there are {} add-ons, including any built-in ones, and the limit is {MAX_ADD_ONS}",
+                all.len()
+            ),
             "merge some of them",
         )];
     }
