@@ -273,6 +273,12 @@ impl pb::Condition {
             _ => false,
         }
     }
+
+    /// Whether it names a risk to something that works.
+    pub fn is_warning(&self) -> bool {
+        ["NoExternalBackup", "BackupMissing", "BackupStorageShared", "ClusterTimeSkewed"]
+            .contains(&self.r#type.as_str())
+    }
 }
 
 /// An event as a message.

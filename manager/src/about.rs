@@ -6,8 +6,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::proto as pb;
 use raft::Replica;
+use tokio::sync::watch;
 
-use crate::cluster::backup::Schedule;
+use crate::cluster::backup::{self, Schedule};
+use crate::cluster_backup;
 use crate::observability::metrics::Metrics;
 
 /// A manager, its disk and its certificate.
@@ -18,6 +20,8 @@ pub(crate) struct About {
     started_ms: u64,
     replica: Replica,
     metrics: Metrics,
+    /// See [`cluster_backup::check_periodically`].
+    pub(crate) backup_error: watch::Sender<String>,
 }
 
 impl About {
@@ -30,7 +34,14 @@ impl About {
     ) -> Self {
         let started_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        Self { data_dir: data_dir.into(), backups, started_ms, replica, metrics }
+        Self {
+            data_dir: data_dir.into(),
+            backups,
+            started_ms,
+            replica,
+            metrics,
+            backup_error: watch::Sender::default(),
+        }
     }
 
     pub(crate) fn replica(&self) -> &Replica {
@@ -63,11 +74,19 @@ impl About {
             log_last: log.last,
             log_applied: self.replica.published().index.0,
             log_snapshot: log.snapshot,
-            backup_key: self
-                .backups
-                .as_ref()
-                .map_or("", |it| it.key_status(&self.replica.published().state))
-                .to_owned(),
+            backup_key: self.backup_key_status().to_owned(),
+            backup_error: self.backup_error.borrow().clone(),
+        }
+    }
+
+    fn backup_key_status(&self) -> &'static str {
+        let state = self.replica.published().state;
+        match &self.backups {
+            Some(schedule) => schedule.key_status(&state),
+            None if cluster_backup::cluster_in(&state).is_some_and(|(_, it)| it.backups.is_some()) => {
+                backup::export_status(&state)
+            }
+            None => "",
         }
     }
 }

@@ -36,6 +36,11 @@ impl Clock {
         *self.base.lock().expect("the lock is not poisoned") = Some((Instant::now(), time));
     }
 
+    /// The machine's wall clock, from which [`Clock::now`] may have departed.
+    pub(crate) fn wall_time(&self) -> Timestamp {
+        Timestamp(self.wall())
+    }
+
     fn wall(&self) -> u64 {
         match self.simulated {
             Some((began, start)) => start + began.elapsed().as_millis() as u64,

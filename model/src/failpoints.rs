@@ -145,7 +145,7 @@ pub enum Protection {
     AddOnsReady,
     /// A backup is read back before earlier ones are removed.
     BackupReadBack,
-    /// Retention removes only backups with the cluster's own key.
+    /// Retention removes only backups with the cluster's own key and history.
     OwnBackups,
     /// A teardown trusts an empty listing only after the listing lag.
     TeardownSettles,

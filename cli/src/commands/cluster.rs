@@ -2,6 +2,7 @@
 
 mod account;
 mod backups;
+mod catalog;
 mod checks;
 mod create;
 mod delete;
@@ -49,9 +50,9 @@ pub(crate) enum ClusterVerb {
     Tunnel(shell::TunnelArgs),
     /// Give the managers your current credentials for the provider and the backups, without replacing a machine
     UpdateCredentials(Source),
-    /// Back up a cluster now, to the storage in its field Backups
+    /// Back up a cluster now, to Backups.To or else on each control-plane machine
     Backup(Source),
-    /// List a cluster's backups; this needs only the storage
+    /// List a cluster's backups; this works without its managers
     Backups(Source),
     /// Rebuild a cluster from a backup, after the loss of its whole control plane
     ///

@@ -2,6 +2,8 @@
 
 pub(super) mod archive;
 pub(super) mod credentials;
+pub(super) mod history;
+pub(super) mod local;
 pub(super) mod names;
 pub(super) mod service;
 pub(super) mod store;

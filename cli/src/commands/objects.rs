@@ -158,6 +158,9 @@ pub(super) async fn describe(name: &str, global: &Global) -> Result<u8, Failure>
     {
         output::line(&format!("{title} {}", names.join(", ")))?;
     }
+    for condition in object.conditions.iter().filter(|it| it.is_warning()) {
+        output::line(&format!("Condition {}: {}", condition.r#type, condition.message))?;
+    }
     print_items(object.items.iter().collect(), global.output).map(|()| 0)
 }
 

@@ -106,6 +106,47 @@ def restore(cluster):
     return f"restored in {seconds:.0f} s" + (f", {seconds / creation:.2f} times the creation's {creation:.0f} s" if creation else "")
 
 
+def local_backups(cluster):
+    """Without a bucket, each control-plane machine keeps backups, and a restore takes one from the only survivor."""
+
+    def listed():
+        return json.loads(LAPTOP.run(*command(cluster, "backups", "-o", "json")))["items"]
+
+    def doctor():
+        return cluster.infrakit("doctor", codes=range(9))
+
+    cluster.ensure()
+    if "Backups" in (original := cluster.read()):
+        cluster.write({key: it for key, it in original.items() if key != "Backups"})
+        check("Backups.To" in LAPTOP.show("infrakit", "apply", cluster.file, succeeds=False), "the bucket was removed unasked")
+        LAPTOP.show("infrakit", "apply", cluster.file, "--yes")
+    until("each machine has a backup", lambda: len({it["machine"] for it in listed()}) == cluster.managers, 420, 5)
+    check("no copy of the backups is outside the cluster" in doctor(), "the doctor does not miss a bucket")
+    local = cluster.read()
+    for directory in ("/var/tmp", "/srv"):
+        cluster.write(local | {"Backups": {"To": directory}})
+        error = LAPTOP.show("infrakit", "apply", cluster.file, succeeds=False)
+        check("would be lost with their machine" in error, error)
+    cluster.write(local)
+    *others, survivor = cluster.servers(CONTROL_PLANE)
+    if not cluster.is_kubernetes:
+        on(survivor, "docker swarm update --autolock=true")
+        error = LAPTOP.show(*command(cluster, "backup"), succeeds=False)
+        check("--autolock=false" in error and "bucket" not in error, error)
+        on(survivor, "docker swarm update --autolock=false")
+    kept = plant(cluster)
+    back_up(cluster)
+    lost = plant(cluster)
+    lose(others)
+    on(survivor, "systemctl stop infrakit")
+    check(listed(), "the backups are not listed without the managers")
+    output = LAPTOP.show(*command(cluster, "restore", "--yes", "--force"))
+    check("begins a new history" not in output, "the restored cluster counts as a copy")
+    check_marks(cluster, kept, lost)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    return "each machine keeps backups, and the survivor's latest one was restored"
+
+
 def roll_back(cluster):
     """Restores over a running cluster, and kills the command after each of its steps."""
     ensure_backups(cluster)
@@ -180,11 +221,15 @@ def named_survivor(cluster):
 
 
 def backups(cluster):
-    """The schedule, retention, and a rollout while the storage refuses the access key."""
+    """The schedule, retention, a deleted backup, and a rollout while the storage refuses the access key."""
     ensure_backups(cluster)
     original, first = cluster.read(), back_up(cluster)["name"]
     cluster.apply(original | {"Backups": original["Backups"] | {"Interval": "1m", "Keep": 1, "KeepDays": 0}})
     until("a scheduled backup has replaced the earlier one", lambda: first not in storage.names(), 120)
+    for name in storage.names():
+        storage.remove(name)
+    until("a new backup replaces the deleted one", storage.names, 120)
+    until("the doctor reports the deletion", lambda: "has disappeared" in cluster.infrakit("doctor", codes=range(9)), 60)
     cluster.apply(original)
     cluster.infrakit("secret", "set", "cluster.backup.secret-access-key", text="no-longer-valid")
     names, machines = storage.names(), cluster.identities()

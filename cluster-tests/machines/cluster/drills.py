@@ -75,5 +75,5 @@ def failing_drills(cluster):
     del document["properties"]["Backups"]
     (LAPTOP.home / "drilled.yaml").write_text(json.dumps(document))
     LAPTOP.show(*command, succeeds=False)
-    check("takes no backups" in (LAPTOP.home / "drill.xml").read_text(), "the report lacks the missing backups")
+    check("no backup leaves the cluster" in (LAPTOP.home / "drill.xml").read_text(), "the report lacks the missing backups")
     return "fails without healing, without backups and at Ctrl-C, and leaves nothing"

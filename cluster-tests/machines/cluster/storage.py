@@ -61,5 +61,9 @@ def unfinished():
     return S3.list_multipart_uploads(Bucket=BUCKET).get("Uploads", [])
 
 
+def remove(name):
+    S3.delete_object(Bucket=BUCKET, Key=PREFIX + name)
+
+
 def read(name):
     return S3.get_object(Bucket=BUCKET, Key=PREFIX + name)["Body"].read()

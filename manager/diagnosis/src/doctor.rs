@@ -192,9 +192,12 @@ fn stalled_objects(objects: &[pb::Object]) -> Vec<Finding> {
         let stalled = (it.state == "Stalled").then(|| (&it.summary, format!("infrakit why {}", it.name)));
         let others = it.conditions.iter().filter(|it| it.is_trouble() && it.r#type != "Stalled");
         let all = stalled.into_iter().chain(others.map(|it| (&it.message, it.next.clone())));
-        Vec::from_iter(
-            all.map(|(what, next)| reported(&format!("{}: {what}", it.name), &format!("run `{next}`"))),
-        )
+        let troubles =
+            all.map(|(what, next)| reported(&format!("{}: {what}", it.name), &format!("run `{next}`")));
+        let risks = it.conditions.iter().filter(|it| it.is_warning());
+        let warnings = risks
+            .map(|risk| warning(format!("{}: {}", it.name, risk.message), format!("run `{}`", risk.next)));
+        Vec::from_iter(troubles.chain(warnings))
     };
     objects.iter().flat_map(finding).collect()
 }

@@ -48,11 +48,7 @@ impl Schedule {
 
     /// Where the key of these backups is, as `NodeDetails.backup_key` names it.
     pub(crate) fn key_status(&self, state: &State) -> &'static str {
-        match &state.backup_key {
-            _ if self.has_own_key(state) => "InBackupDirectory",
-            Some(key) if key.exported => "Exported",
-            Some(_) | None => "NotExported",
-        }
+        if self.has_own_key(state) { "InBackupDirectory" } else { export_status(state) }
     }
 
     fn key(&self, state: &State) -> io::Result<Key> {
@@ -68,6 +64,11 @@ impl Schedule {
         }
         Ok(key)
     }
+}
+
+/// Whether the cluster's key has left the managers, as `NodeDetails.backup_key` names it.
+pub(crate) fn export_status(state: &State) -> &'static str {
+    if state.backup_key.as_ref().is_some_and(|it| it.exported) { "Exported" } else { "NotExported" }
 }
 
 /// Writes a key file, readable by this user only.

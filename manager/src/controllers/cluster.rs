@@ -4,6 +4,7 @@ mod alert;
 mod backups;
 mod notifier;
 mod renewal;
+mod warnings;
 
 use async_trait::async_trait;
 use model::GroupId;
@@ -102,6 +103,10 @@ impl<W: World> Controller<W> for ClusterController {
         let failure = notifier::advance_all(&mut self.notifiers, problems.as_ref(), context).await?;
         status.troubles.extend(failure.map(|it| ("NotificationsFailing", it)));
         status.totals.extend(status.troubles.iter().flat_map(|(_, it)| ["; ", it.message.as_str()]));
+        // The summary leaves these out, because they can last for the cluster's whole life.
+        let spec = self.backups.as_ref().map(BackupSchedule::spec);
+        status.troubles.extend(warnings::of_backups(spec, &context.state, context.now()));
+        status.troubles.extend(warnings::of_clock(context.now(), context.wall_time()));
         Ok(status)
     }
 }

@@ -163,6 +163,10 @@ impl<W: World> Context<W> {
         self.shared.clock.now()
     }
 
+    pub(super) fn wall_time(&self) -> Timestamp {
+        self.shared.clock.wall_time()
+    }
+
     /// Starts a call that must not delay the passes. Its end causes a pass.
     pub(super) fn spawn<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,

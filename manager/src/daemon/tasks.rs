@@ -16,6 +16,7 @@ use super::parts::Parts;
 use crate::clock::Clock;
 use crate::cluster::config::Config;
 use crate::cluster::{backup, bootstrap, leadership, outage, restart_managers};
+use crate::cluster_backup;
 use crate::controllers;
 use crate::controllers::Assessments;
 use crate::legacy::tools;
@@ -58,6 +59,7 @@ pub(super) fn spawn(
     if let Some(schedule) = config.backups.clone() {
         tasks.spawn_boxed(backup::keep(schedule, replica.clone(), clock.clone(), metrics.clone()));
     }
+    tasks.spawn_boxed(cluster_backup::check_periodically(replica.clone(), parts.about.backup_error.clone()));
     if config.serves_tools {
         let plugins = Directory::new(&config.plugins_dir).with_deadline(config.plugin_deadline);
         tasks.spawn_boxed(tools::keep(replica.clone(), config.local_socket(), plugins));

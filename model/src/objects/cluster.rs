@@ -34,6 +34,10 @@ const MAX_POOLS: usize = 50;
 /// The rules for this many sources or ports fit into one firewall of every provider.
 const MAX_SOURCES: usize = 12;
 const MAX_PORTS: usize = 12;
+/// The Kubernetes flavor's limit, in which the built-in add-ons count too.
+const MAX_ADD_ONS: usize = 50;
+/// SSH, and the ports of the orchestrators and of the managers.
+const CLUSTER_PORTS: [u16; 8] = [22, 2377, 2379, 2380, 6443, 7701, 7946, 10_250];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cluster {
@@ -51,6 +55,7 @@ pub struct Cluster {
     pub has_load_balancer: bool,
     pub workers: Vec<NodePool>,
     pub access: Access,
+    /// `None` for `Backups: none`.
     pub backups: Option<Backups>,
     /// By their names.
     pub notifications: BTreeMap<String, Webhook>,
@@ -100,6 +105,11 @@ pub fn is_cluster(key: &ObjectKey) -> bool {
 }
 
 impl Cluster {
+    /// The key in `resolved` of the public SSH key.
+    pub const SSH_KEY: &str = "SSHKey";
+    /// The key that `resolved` has if the cluster was created with a cloud controller.
+    pub const CLOUD_CONTROLLER: &str = "CloudController";
+
     pub fn read(root: &Field<'_>) -> Self {
         let stored = root.get("options").with_only(&["Resolved", "Groups", "Images"]);
         let keys = [
@@ -122,11 +132,16 @@ impl Cluster {
             it.get("Workers").wrong(format!("there are more than {MAX_POOLS} pools"), "merge some of them");
             workers.clear();
         }
+        let add_ons = it.get("Kubernetes").get("AddOns");
+        if add_ons.entries().len() > MAX_ADD_ONS {
+            let what = format!("there are more than {MAX_ADD_ONS} add-ons");
+            add_ons.wrong(what, "merge some of them; the built-in add-ons count too");
+        }
         let control_plane = it.get("ControlPlane");
         Self {
             orchestrator,
             flavor: it.get("Kubernetes").or(it.get("Swarm")).get("Properties").map(),
-            add_ons: it.get("Kubernetes").get("AddOns").map(),
+            add_ons: add_ons.map(),
             cloud_controller: it.get("Kubernetes").get("CloudController").flag(),
             test_image: it.get("TestImage").text(),
             provider,
@@ -154,6 +169,11 @@ impl Cluster {
     /// The control plane, and then the workers.
     pub fn pools(&self) -> impl Iterator<Item = &NodePool> {
         std::iter::once(&self.control_plane).chain(&self.workers)
+    }
+
+    /// `Backups`, if it has a `To`.
+    pub fn backup_storage(&self) -> Option<&Backups> {
+        self.backups.as_ref().filter(|it| it.to != BackupLocation::Machines)
     }
 
     pub fn is_kubernetes(&self) -> bool {
@@ -212,6 +232,16 @@ impl Provider {
             "Properties",
         ];
         let it = it.with_only(&keys);
+        for (key, option) in it.get("Options").entries() {
+            if key == "namespace" {
+                option.wrong("the cluster sets this option itself", "remove it");
+            } else if ["token", "password", "secret", "api-key"].iter().any(|it| key.ends_with(it)) {
+                option.wrong(
+                    "every viewer could read this secret",
+                    "set the option's environment variable instead",
+                );
+            }
+        }
         Self {
             plugin: it.get("Plugin").plugin(),
             location: it.get("Location").text(),
@@ -243,6 +273,12 @@ impl Access {
         let mut from = Vec::from_iter(list("From", MAX_SOURCES).iter().filter_map(ranges::any));
         let port = |it: &Field<'_>| u16::try_from(it.number(1, 65_535)?).ok();
         let mut public_ports = Vec::from_iter(list("PublicPorts", MAX_PORTS).iter().filter_map(port));
+        for port in public_ports.iter().filter(|it| CLUSTER_PORTS.contains(it)) {
+            it.get("PublicPorts").wrong(
+                format!("{port} belongs to the cluster itself and cannot be public"),
+                "use Access.From to allow SSH and API access",
+            );
+        }
         from.sort();
         from.dedup();
         public_ports.sort_unstable();

@@ -275,10 +275,15 @@ impl Creation {
         }
         tested?;
         // After a restore too: if it went back to an earlier backup, the latest one has the data that the operator discarded.
-        if applied.cluster.backups.is_some() {
+        if backups::can_be_taken(&applied.cluster, &session.client).await? {
             steps.waits("taking a backup", "");
             match backups::take_on(&session.remote).await {
-                Ok(taken) => steps.done(&backups::describe(&taken)),
+                Ok(taken) => {
+                    steps.done(&backups::describe(&taken));
+                    if declared.is_some() && backup.is_none() {
+                        backups::check_outlives_machine(&applied, &taken)?;
+                    }
+                }
                 // The restore has succeeded, and a script that repeated it would destroy the new control plane.
                 Err(failure) if backup.is_some() => report::warn(&format!(
                     "cannot back up the restored cluster, so the latest backup may have other data: {}; repair the storage, and run `infrakit cluster backup {}`",

@@ -130,9 +130,9 @@ fn interruption() -> Result<impl Future<Output = ()>, Failure> {
 
 /// Also returns the plan.
 async fn check(file: &mut ClusterFile, global: &Global) -> Result<(Account, String), Failure> {
-    if file.cluster.backups.is_none() {
+    if file.cluster.backup_storage().is_none() {
         return Err(Failure::new(
-            "the cluster takes no backups, so it would not survive the loss of its control plane",
+            "no backup leaves the cluster, so it would not survive the loss of its control plane",
         )
         .remedy("add `Backups: {To: s3://BUCKET}`; nothing was created"));
     }

@@ -1,14 +1,20 @@
 //! The verified copy of a backup that a restore works from. The storage may depend on the machines that the restore destroys.
 
+use std::collections::BTreeMap;
+use std::future::ready;
 use std::path::{Path, PathBuf};
 
+use model::{ClusterId, tags};
 use raft::{Backup, Key};
 
-use super::backups::store_of;
+use super::account::Asset;
+use super::catalog::Catalog;
 use crate::commands::backup::key;
 use crate::commands::cluster_access::home;
 use crate::commands::cluster_backup::archive::{Chunks, Sealed};
 use crate::commands::cluster_backup::credentials::key_path;
+use crate::commands::cluster_backup::history::{self, Site};
+use crate::commands::cluster_backup::names::BackupName;
 use crate::commands::cluster_backup::store::{read_file, write_file};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::report::{self, Failure};
@@ -16,6 +22,7 @@ use crate::report::{self, Failure};
 pub(super) struct LocalBackup {
     /// Its name in the storage, or the absolute path of the operator's own copy.
     pub(super) name: String,
+    /// With the backup history that the restored cluster writes to.
     pub(super) managers: Backup,
     pub(super) snapshot_bytes: u64,
     path: PathBuf,
@@ -26,48 +33,120 @@ fn downloads(cluster: &str) -> Result<PathBuf, Failure> {
     Ok(home::directory(cluster)?.with_extension("downloads"))
 }
 
-/// Returns the backup's name.
-async fn download(file: &ClusterFile, wanted: Option<&str>, key: Option<&Key>) -> Result<String, Failure> {
-    let store = store_of(file)?;
-    let all = store.list(&file.name).await?;
-    let see = format!("see `infrakit cluster backups {}`; nothing was changed", file.path);
-    let chosen = match (wanted, key) {
-        (Some(name), _) => all.iter().find(|it| it.to_string() == name),
-        (None, Some(key)) => all.iter().rfind(|it| it.key_id == key.id()).or(all.last()),
-        // The latest may be that of an empty cluster, which was created by mistake after the loss.
-        (None, None) if all.iter().any(|it| it.key_id != all[0].key_id) => {
-            return Err(Failure::usage(format!(
-                "the storage has backups of several clusters named `{}`",
-                file.name
-            ))
-            .remedy(format!("choose with --from or --key-file; {see}")));
+fn site_of(assets: &[Asset], cluster: &ClusterId) -> Site {
+    let own = assets.iter().filter(|it| it.owner() == cluster.as_str());
+    own.filter_map(|it| tags::lineage_of(it.tag(tags::INTENT))).collect()
+}
+
+fn key_for(cluster: &str, key_id: &str, given: Option<&Key>) -> Result<Key, Failure> {
+    match given {
+        Some(key) => Ok(key.clone()),
+        None => key::load(&key_path(cluster, key_id)?, false),
+    }
+}
+
+fn see_list(file: &ClusterFile) -> String {
+    format!("see `infrakit cluster backups {}`; nothing was changed", file.path)
+}
+
+/// The latest backup of the cluster that this account has, or of the only one that there is.
+async fn latest<'a>(
+    file: &ClusterFile,
+    catalog: &'a Catalog,
+    key: Option<&Key>,
+    assets: &[Asset],
+) -> Result<Option<&'a BackupName>, Failure> {
+    let all = &catalog.names;
+    let Some(last) = all.last() else { return Ok(None) };
+    let key_id = key.map_or_else(|| last.key_id.clone(), Key::id);
+    // The latest may be that of an empty cluster, which was created by mistake after the loss.
+    if key.is_none() && all.iter().any(|it| it.key_id != key_id) {
+        return Err(Failure::usage(format!(
+            "the storage has backups of several clusters named `{}`",
+            file.name
+        ))
+        .remedy(format!("choose with --from or --key-file; {}", see_list(file))));
+    }
+    let of_key = all.iter().filter(|it| it.key_id == key_id);
+    let heads = BTreeMap::from_iter(of_key.map(|it| (&it.history, it)));
+    if heads.len() <= 1 {
+        // With a wrong key, the verification names the right one.
+        return Ok(heads.into_values().next().or(Some(last)));
+    }
+    let key = key_for(&file.name, &key_id, key)?;
+    let mut candidates = Vec::new();
+    for head in heads.values() {
+        match async { Sealed::read(catalog.open(head)?).await?.state(&key).await }.await {
+            Ok(it) if history::has_run_at(&it.state, &site_of(assets, &it.head.cluster)) => {
+                candidates.push(*head)
+            }
+            Ok(_) => {}
+            // It may be this account's, and is refused if it is chosen.
+            Err(_) => candidates.push(*head),
         }
-        (None, None) => all.last(),
+    }
+    if let [only] = candidates[..] {
+        report::note(&format!(
+            "of {} histories of backups, this account's is `{}`",
+            heads.len(),
+            only.history
+        ));
+        return Ok(Some(only));
+    }
+    let choices = Vec::from_iter(heads.values().map(ToString::to_string)).join("\n");
+    Err(Failure::usage(format!(
+        "cluster `{}` was restored before, and its backups have several histories",
+        file.name
+    ))
+    .cause(format!("the latest backups of these histories are\n{choices}"))
+    .remedy(format!("choose with --from; {}", see_list(file))))
+}
+
+/// Returns the backup's name, and the names of all backups.
+async fn download(
+    file: &ClusterFile,
+    wanted: Option<&str>,
+    key: Option<&Key>,
+    assets: &[Asset],
+) -> Result<(String, Vec<BackupName>), Failure> {
+    let control_plane = assets.iter().filter(|it| it.tag(tags::GROUP) == file.control_plane());
+    let catalog =
+        Catalog::read(file, ready(Ok(control_plane.map(|it| it.instance.clone()).collect()))).await?;
+    let chosen = match wanted {
+        Some(name) => catalog.names.iter().find(|it| it.to_string() == name),
+        None => latest(file, &catalog, key, assets).await?,
     };
     let what = wanted.map_or(format!("of cluster `{}`", file.name), |it| format!("`{it}`"));
     let name = chosen.ok_or_else(|| {
-        Failure::new(format!("the storage has no backup {what}")).remedy(see).exit(report::NOT_FOUND)
+        Failure::new(format!("the storage has no backup {what}"))
+            .remedy(see_list(file))
+            .exit(report::NOT_FOUND)
     })?;
-    report::note(&format!("downloading {name}"));
-    home::create_directory(&downloads(&file.name)?)?;
-    write_file(&downloads(&file.name)?.join(name.to_string()), store.read(name)).await?;
-    Ok(name.to_string())
+    let source = catalog.machine_of(name).map(|it| format!(" from `{it}`")).unwrap_or_default();
+    report::note(&format!("downloading {name}{source}"));
+    let directory = downloads(&file.name)?;
+    home::create_directory(&directory)?;
+    write_file(&directory.join(name.to_string()), catalog.open(name)?, 0).await?;
+    Ok((name.to_string(), catalog.names.clone()))
 }
 
 impl LocalBackup {
     /// `wanted` is a name or a path. Without it, this takes the latest backup, and never an earlier one in place of a damaged one.
+    /// `assets` is what the provider lists of the cluster.
     pub(super) async fn fetch(
         file: &ClusterFile,
         wanted: Option<&str>,
         key_file: Option<&Path>,
+        assets: &[Asset],
     ) -> Result<Self, Failure> {
         let key = key_file.map(|it| key::load(it, false)).transpose()?;
-        let name = match wanted {
+        let (name, stored) = match wanted {
             Some(it) if it.contains('/') || Path::new(it).is_file() => {
-                std::path::absolute(it).map_err(home::cannot_use(Path::new(it)))?.display().to_string()
+                let path = std::path::absolute(it).map_err(home::cannot_use(Path::new(it)))?;
+                (path.display().to_string(), Vec::new())
             }
-            Some(it) if downloads(&file.name)?.join(it).is_file() => it.to_owned(),
-            _ => download(file, wanted, key.as_ref()).await?,
+            Some(it) if downloads(&file.name)?.join(it).is_file() => (it.to_owned(), Vec::new()),
+            _ => Box::pin(download(file, wanted, key.as_ref(), assets)).await?,
         };
         let path = downloads(&file.name)?.join(&name);
         let refused = |it: Failure| {
@@ -76,11 +155,14 @@ impl LocalBackup {
             )
         };
         let sealed = Sealed::read(read_file(path.clone())).await.map_err(refused)?;
-        let key = match key {
-            Some(key) => key,
-            None => key::load(&key_path(&file.name, &sealed.key_id())?, false)?,
-        };
-        let (managers, snapshot_bytes) = sealed.verify(&key).await.map_err(refused)?;
+        let key = key_for(&file.name, &sealed.key_id(), key.as_ref())?;
+        let (mut managers, snapshot_bytes) = sealed.verify(&key).await.map_err(refused)?;
+        let site = site_of(assets, &managers.head.cluster);
+        if history::prepare_restore(&mut managers, &site, &stored) {
+            report::note(
+                "nothing of the backup's cluster is in this account, so the restored cluster begins a new history of backups, and leaves the earlier ones alone",
+            );
+        }
         Ok(Self { name, managers, snapshot_bytes, path, key })
     }
 

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use blueprint::FIREWALL;
 use clap::Args;
+use model::objects::cluster::BackupLocation;
 use model::objects::owned::COLLECTION_TAG;
 use serde_json::json;
 use spi::{Call, Class, Reconfigure};
@@ -95,7 +96,8 @@ pub(super) async fn update_credentials(source: &Source, global: &Global) -> Resu
             .remedy("use credentials for the cluster's account; nothing was changed")
             .exit(report::REFUSED));
     }
-    if let Some(backups) = applied.cluster.backups.as_ref().filter(|_| credentials::access_key().is_ok()) {
+    let bucket = applied.cluster.backups.as_ref().filter(|it| matches!(it.to, BackupLocation::Bucket { .. }));
+    if let Some(backups) = bucket.filter(|_| credentials::access_key().is_ok()) {
         credentials::check_storage(&file.name, Some(backups)).await?;
         credentials::store_access_key(&client, Some(backups)).await?;
     }

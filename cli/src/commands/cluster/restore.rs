@@ -75,7 +75,8 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
     // A cluster that has run since may have later backups.
     let unfinished = record.restores.as_deref().filter(|_| record.phase != Phase::Running || has_seed);
     let backup =
-        LocalBackup::fetch(&file, args.from.as_deref().or(unfinished), args.key_file.as_deref()).await?;
+        LocalBackup::fetch(&file, args.from.as_deref().or(unfinished), args.key_file.as_deref(), &assets)
+            .await?;
     let continues = unfinished == Some(&backup.name)
         && record.properties == file.properties
         && (record.phase == Phase::Creating

@@ -15,6 +15,7 @@ use super::{backups, repair};
 use crate::commands::boot::manager::put_units;
 use crate::commands::cluster_access::ssh::Remote;
 use crate::commands::cluster_access::{home, members};
+use crate::commands::cluster_backup::credentials::save_key;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::{client_of, stored};
 use crate::commands::confirm;
@@ -42,7 +43,8 @@ pub(crate) struct UpgradeArgs {
 pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
     let file = args.source.read().await?;
     let (name, _lock, client) = (&file.name, home::lock(&file.name)?, client_of(&file.name, global).await?);
-    let mut needs_backup = stored(&client, name).await?.0.cluster.backups.is_some() && !args.no_backup;
+    let applied = stored(&client, name).await?.0.cluster;
+    let mut needs_backup = backups::can_be_taken(&applied, &client).await? && !args.no_backup;
     check_no_downgrade(&settled_managers(&client, &file).await?)?;
     confirm(
         args.yes,
@@ -100,6 +102,9 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
         });
     }
     drop(steps);
+    if applied.backups.is_some() {
+        report::note(&save_key(&client, name).await?);
+    }
     output::done(global.output, &format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))
 }
 

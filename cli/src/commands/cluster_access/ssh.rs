@@ -218,11 +218,17 @@ impl Remote {
         self.pipe(&format!("sh -ec {} {path} {size}", shell_quote(script)), input).await.map(drop)
     }
 
-    async fn pipe(&self, command: &str, mut input: Input<'_>) -> Result<String, Failure> {
-        let SshLogin { address, user, .. } = &self.login;
+    /// The local command that runs `command` as root on the machine.
+    pub(crate) fn as_root(&self, command: &str) -> Command {
         let mut ssh = self.ssh(&["-T", "-oBatchMode=yes"]);
-        ssh.arg(if user == "root" { command.to_owned() } else { format!("sudo -n {command}") });
-        let mut child = ssh
+        ssh.arg(if self.login.user == "root" { command.to_owned() } else { format!("sudo -n {command}") });
+        ssh
+    }
+
+    async fn pipe(&self, command: &str, mut input: Input<'_>) -> Result<String, Failure> {
+        let address = &self.login.address;
+        let mut child = self
+            .as_root(command)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -159,6 +159,16 @@ impl<'a> Sealed<'a> {
         Ok((Backup::decode(state.into()).map_err(|it| unusable(it.to_string()))?, size))
     }
 
+    /// The managers' state, without reading the snapshot after it.
+    pub(crate) async fn state(mut self, key: &Key) -> Result<Backup, Failure> {
+        let mut cipher = Cipher::new(key, &self.header);
+        let mut state = Vec::new();
+        while let Some((STATE, data)) = self.next_frame(&mut cipher).await? {
+            state.extend_from_slice(&data);
+        }
+        Backup::decode(state.into()).map_err(|it| unusable(it.to_string()))
+    }
+
     pub(crate) fn snapshot(self, key: &Key) -> Chunks<'a> {
         let frames =
             stream::try_unfold((Cipher::new(key, &self.header), self), |(mut cipher, mut sealed)| async {

@@ -11,7 +11,8 @@ layout() { find raft -type f ! -name '*.tmp' | sort; cat certificates/*; }
 # This call needs a quorum, without which the state may be of any age.
 address=$(engine node inspect --format '{{.ManagerStatus.Addr}}' self)
 [ "$(engine info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}')" = false ] ||
-    fail "a Swarm with autolock cannot be restored; run docker swarm update --autolock=false"
+    fail "the Swarm has autolock, so its state is encrypted with an unlock key that a restore does not have;" \
+        "run 'docker swarm update --autolock=false', or write 'Backups: none' and back up the Swarm yourself"
 cd "$(engine info --format '{{.DockerRootDir}}')/swarm"
 # systemd removes the service's own /var/tmp.
 copy=$(mktemp -d -p /var/tmp)

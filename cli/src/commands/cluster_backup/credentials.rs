@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use api::{Client, proto as pb};
 use model::objects::cluster::{BackupLocation, Backups};
 
+use super::local::Durability;
 use super::store::{AccessKey, Store};
 use crate::commands::backup::key::fetch;
 use crate::commands::cluster_access::home::{cannot_use, create_directory};
@@ -14,7 +15,6 @@ use crate::report::{self, Failure};
 
 /// Not AWS's own variables, or the cluster would silently get its operator's credentials.
 const VARIABLES: [&str; 2] = ["INFRAKIT_BACKUP_ACCESS_KEY_ID", "INFRAKIT_BACKUP_SECRET_ACCESS_KEY"];
-pub(super) const SECRETS: [&str; 2] = ["cluster.backup.access-key-id", "cluster.backup.secret-access-key"];
 
 pub(crate) fn access_key() -> Result<AccessKey, Failure> {
     let key = VARIABLES.map(|it| std::env::var(it).unwrap_or_default().trim().to_owned());
@@ -25,18 +25,29 @@ pub(crate) fn access_key() -> Result<AccessKey, Failure> {
     Ok(key)
 }
 
-/// Checks what can be checked from this machine, and warns if the backups would be lost with the cluster.
+/// The refusal of a new `Backups.To`.
+pub(crate) fn lost_with_machine(directory: &str, why: &str) -> Failure {
+    Failure::new(format!("Backups.To: the backups in {directory} would be lost with their machine"))
+        .cause(why)
+        .remedy("name a bucket or a mounted network file system, or remove To to keep local backups")
+        .exit(report::INVALID_FILE)
+}
+
+/// Checks what can be checked from this machine, and notes if the backups would be lost with the cluster.
 pub(crate) async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), Failure> {
-    match spec {
-        None => report::note(
-            "the cluster takes no backups, so its data is lost with its control plane; add `Backups: {To: s3://BUCKET}`",
+    let Some(spec) = spec else {
+        report::note("the file has `Backups: none`, so the cluster's state is lost with its control plane");
+        return Ok(());
+    };
+    match &spec.to {
+        BackupLocation::Machines => report::note(
+            "only the control-plane machines keep backups; for a copy outside the cluster, add `Backups: {To: s3://BUCKET}`",
         ),
-        Some(Backups { to: BackupLocation::Directory(path), .. }) => {
-            report::note(&format!(
-                "Backups.To is a directory, so the backups are lost with the control plane unless {path} is external storage on every control-plane machine, as it is on `docker`"
-            ));
+        BackupLocation::Directory(path) if Durability::is_always_temporary(path) => {
+            return Err(lost_with_machine(path, "it is a temporary directory"));
         }
-        Some(spec) => _ = Store::open(spec, access_key)?.list(cluster).await?,
+        BackupLocation::Directory(_) => {}
+        BackupLocation::Bucket { .. } => _ = Store::open(spec, access_key)?.list(cluster).await?,
     }
     Ok(())
 }
@@ -45,7 +56,7 @@ pub(crate) async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Resu
 pub(crate) async fn store_access_key(client: &Client, spec: Option<&Backups>) -> Result<(), Failure> {
     let key =
         access_key().ok().filter(|_| spec.is_some_and(|it| matches!(it.to, BackupLocation::Bucket { .. })));
-    for (name, value) in SECRETS.into_iter().zip(key.into_iter().flatten()) {
+    for (name, value) in Backups::ACCESS_KEY_SECRETS.into_iter().zip(key.into_iter().flatten()) {
         let request =
             pb::SetSecretRequest { request_id: request_id(), name: name.to_owned(), value: value.into() };
         client.call(async |it| it.secrets().set(request.clone()).await).await?;

@@ -1,6 +1,6 @@
-//! The names of backups, and which of them retention removes.
+//! The names of backups, their order, and which of them retention removes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jiff::Timestamp;
@@ -8,53 +8,95 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use model::failpoints::{Protection, is_left_out};
 
+/// The history of a cluster that `cluster create` has created, and of every backup of 0.5.0.
+pub(super) const FIRST_HISTORY: &str = "main";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const SUFFIX: &str = ".backup";
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// Such as `prod-20270101T120000Z-0123456789ab.backup`. The key's ID tells a cluster from an earlier one with the same name.
+/// Such as `prod-20270101T120000Z-main.42-0123456789ab.backup`. Within one history, the order is that of the backups.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BackupName {
-    pub(crate) at: Timestamp,
     pub(crate) cluster: String,
+    /// Tells a cluster from an earlier one with the same name.
     pub(crate) key_id: String,
+    /// Tells a cluster from its restored copies. See [`super::history`].
+    pub(crate) history: String,
+    /// Above that of every earlier backup of the history. It is 0 in the names of 0.5.0, which have only their time.
+    pub(crate) sequence: u64,
+    /// By the machine's wall clock.
+    pub(crate) at: Timestamp,
 }
 
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}-{}{SUFFIX}", self.cluster, self.at.strftime(TIME_FORMAT), self.key_id)
+        write!(f, "{}-{}-", self.cluster, self.at.strftime(TIME_FORMAT))?;
+        if self.sequence > 0 {
+            write!(f, "{}.{}-", self.history, self.sequence)?;
+        }
+        write!(f, "{}{SUFFIX}", self.key_id)
     }
 }
 
+/// Sorts the oldest first, and keeps each history together. Only the order of the histories depends on a clock.
+pub(crate) fn sort(all: &mut [BackupName]) {
+    all.sort();
+    let history = |it: &BackupName| (it.key_id.clone(), it.history.clone());
+    let latest = BTreeMap::from_iter(all.iter().map(|it| (history(it), it.at)));
+    all.sort_by_cached_key(|it| latest[&history(it)]);
+}
+
 impl BackupName {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (rest, key_id) = text.strip_suffix(SUFFIX)?.rsplit_once('-')?;
-        let (cluster, time) = rest.rsplit_once('-')?;
-        let at = Offset::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok()?;
-        key_id.bytes().all(|it| it.is_ascii_hexdigit()).then(|| Self {
-            at,
+        let (before, last) = rest.rsplit_once('-')?;
+        let ((cluster, time), history, sequence) = match last.split_once('.') {
+            // A larger number would leave no room for the next one.
+            Some((history, sequence)) => (before.rsplit_once('-')?, history, sequence.parse::<u32>().ok()?),
+            None => ((before, last), FIRST_HISTORY, 0),
+        };
+        let name = Self {
             cluster: cluster.to_owned(),
             key_id: key_id.to_owned(),
-        })
+            history: history.to_owned(),
+            sequence: sequence.into(),
+            at: Offset::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok()?,
+        };
+        let is_valid = key_id.bytes().all(|it| it.is_ascii_hexdigit())
+            && history.bytes().all(|it| it.is_ascii_alphanumeric())
+            && name.to_string() == text;
+        is_valid.then_some(name)
     }
 
-    /// Whether the same cluster has begun this backup before the other.
-    pub(super) fn precedes(&self, other: &Self) -> bool {
+    pub(super) fn shares_history_with(&self, other: &Self) -> bool {
         self.cluster == other.cluster
-            && (self.key_id == other.key_id || is_left_out(Protection::OwnBackups))
-            && self.at < other.at
+            && (self.key_id == other.key_id && self.history == other.history
+                || is_left_out(Protection::OwnBackups))
+    }
+
+    /// Whether this is an earlier backup of the other's history.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        self.shares_history_with(other) && (self.sequence, self.at) < (other.sequence, other.at)
+    }
+
+    /// This name with a number above those of its history in `stored`.
+    pub(super) fn after(self, stored: &[Self]) -> Self {
+        let own = stored.iter().filter(|it| it.shares_history_with(&self));
+        let sequence = own.map(|it| it.sequence + 1).fold(self.sequence, Ord::max);
+        Self { sequence, ..self }
     }
 
     fn day(&self) -> i64 {
         self.at.as_second().div_euclid(SECONDS_PER_DAY)
     }
 
-    /// What may go now that this backup has been verified. `all` is sorted, the oldest first.
+    /// What may go now that this backup has been verified. `all` is [sorted](sort).
     ///
     /// Only earlier backups go, so two leaders cannot remove each other's. Only days with a backup count, so neither an outage nor a
     /// wrong clock expires the history.
     pub(super) fn supersedes<'a>(&self, all: &'a [Self], keep: u32, keep_days: u32) -> Vec<&'a Self> {
-        let (mut days, mut expired) = (BTreeSet::from([self.day()]), Vec::new());
+        let mut days = BTreeSet::from([self.day()]);
+        let mut expired = Vec::new();
         for (newer, it) in (1..).zip(all.iter().rev().filter(|it| it.precedes(self))) {
             let is_daily = days.insert(it.day()) && days.len() <= keep_days as usize;
             if newer >= keep && !is_daily {

@@ -3,16 +3,19 @@
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use model::objects::cluster::{BackupLocation, Backups};
+use tokio::process::Command;
 
 use super::archive::{Chunks, chunks_of};
-use super::names::BackupName;
+use super::names::{self, BackupName};
 use crate::commands::cluster_access::home::cannot_use;
 use crate::report::Failure;
 
 const UNFINISHED: &str = ".partial";
+const MAX_ERROR_BYTES: usize = 500;
 /// The directory may share its disk with etcd, which must never find it full.
 const MIN_FREE_BYTES: u64 = 1 << 30;
 
@@ -31,7 +34,7 @@ pub(crate) enum Store {
 fn refused(error: spi::Error) -> Failure {
     let cause = error.message.split("; ").next().unwrap_or_default();
     Failure::new("cannot use the backup storage").cause(cause).remedy(
-        "check that the bucket exists, that Backups.Endpoint and Backups.Region are correct, and that the access key may list, read, write and delete there",
+        "check that the bucket exists, that Backups.Endpoint and Backups.Region are correct, and that the access key may list, read, write and delete there; `infrakit cluster update-credentials` changes that key",
     )
 }
 
@@ -41,8 +44,28 @@ pub(crate) fn read_file(path: PathBuf) -> Chunks<'static> {
         .boxed_local()
 }
 
+/// The output of a command, which ends with an error unless the command succeeds.
+pub(crate) fn output_of(command: &mut Command, what: &'static str) -> Result<Chunks<'static>, Failure> {
+    let failed = move |why: String| Failure::new(what).cause(why);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().map_err(|it| failed(it.to_string()))?;
+    let data = chunks_of(child.stdout.take().expect("the output is piped"));
+    let end = async move {
+        let output = child.wait_with_output().await.map_err(|it| failed(it.to_string()))?;
+        match output.status.success() {
+            true => Ok(Vec::new()),
+            false => Err(failed(kit::process::tail(&output.stderr, MAX_ERROR_BYTES))),
+        }
+    };
+    Ok(data.chain(stream::once(end)).boxed_local())
+}
+
 /// Writes all of it, or nothing. The directory is not created, because a missing one may be a file system that is not mounted.
-pub(crate) async fn write_file(path: &Path, mut chunks: Chunks<'_>) -> Result<(), Failure> {
+pub(crate) async fn write_file(
+    path: &Path,
+    mut chunks: Chunks<'_>,
+    min_free_bytes: u64,
+) -> Result<(), Failure> {
     let (directory, mut unfinished) = (path.with_file_name(""), path.as_os_str().to_owned());
     unfinished.push(UNFINISHED);
     let failed = &cannot_use(&directory);
@@ -58,9 +81,10 @@ pub(crate) async fn write_file(path: &Path, mut chunks: Chunks<'_>) -> Result<()
         _ = directory.metadata().and_then(|it| fchown(&file, Some(it.uid()), None));
         while let Some(chunk) = chunks.try_next().await? {
             if rustix::fs::fstatvfs(&file)
-                .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < MIN_FREE_BYTES)
+                .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < min_free_bytes)
             {
-                return Err(failed(io::Error::other("less than 1 GiB is free there")));
+                let why = format!("less than {} is free there", indicatif::HumanBytes(min_free_bytes));
+                return Err(failed(io::Error::other(why)).remedy("free some space on that disk"));
             }
             file.write_all(&chunk).map_err(failed)?;
         }
@@ -85,6 +109,7 @@ impl Store {
     ) -> Result<Self, Failure> {
         match &spec.to {
             BackupLocation::Directory(path) => Ok(Self::Directory(path.into())),
+            BackupLocation::Machines => Err(Failure::new("Backups has no To")),
             #[cfg(feature = "s3")]
             BackupLocation::Bucket { name, prefix } => {
                 let bucket =
@@ -98,7 +123,7 @@ impl Store {
         }
     }
 
-    /// The backups of every cluster with this name, the oldest first.
+    /// The backups of every cluster with this name, [sorted](names::sort).
     pub(crate) async fn list(&self, cluster: &str) -> Result<Vec<BackupName>, Failure> {
         let names = match self {
             Self::Directory(path) => files_in(path)?,
@@ -111,7 +136,7 @@ impl Store {
         let mut all = Vec::from_iter(
             names.iter().filter_map(|it| BackupName::parse(it)).filter(|it| it.cluster == cluster),
         );
-        all.sort();
+        names::sort(&mut all);
         Ok(all)
     }
 
@@ -127,7 +152,7 @@ impl Store {
 
     pub(super) async fn write(&self, name: &BackupName, chunks: Chunks<'_>) -> Result<(), Failure> {
         match self {
-            Self::Directory(path) => write_file(&path.join(name.to_string()), chunks).await,
+            Self::Directory(path) => write_file(&path.join(name.to_string()), chunks, MIN_FREE_BYTES).await,
             #[cfg(feature = "s3")]
             Self::Bucket(bucket, prefix) => {
                 let mut of_source = None;

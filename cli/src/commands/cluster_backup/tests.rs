@@ -1,13 +1,16 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use manager::cluster_backup::{LastBackup, VARIABLE};
 use model::failpoints::{Protection, leave_out};
 use model::objects::cluster::{BackupLocation, Backups};
-use model::{LogIndex, Millis, NodeId, Term, Timestamp};
+use model::state::Variable;
+use model::{LogIndex, Millis, NodeId, State, Term, Timestamp};
 use raft::{Backup, Identity, Key, Published};
 use rand::{RngExt, SeedableRng};
 
 use super::archive::{Chunks, Sealed, seal};
+use super::history::{History, Site, compare_with_storage, has_run_at, prepare_restore};
 use super::names::BackupName;
 use super::service::save;
 use super::store::Store;
@@ -32,11 +35,14 @@ fn state() -> Vec<u8> {
     .into()
 }
 
+/// As 0.5.0 has named it.
 fn name(second: i64, key_id: &str) -> BackupName {
     BackupName {
         at: jiff::Timestamp::from_second(second).unwrap(),
         cluster: "my-prod".into(),
         key_id: key_id.into(),
+        history: "main".into(),
+        sequence: 0,
     }
 }
 
@@ -83,8 +89,50 @@ fn retention_keeps_the_latest_and_one_of_each_day() {
     assert_eq!(BackupName::parse("my-prod-19700101T010000Z-aa.backup").as_ref(), Some(&all[1]));
 }
 
+#[test]
+fn a_name_is_read_only_as_it_is_written() {
+    let text = "my-prod-19700101T010000Z-0a1b.42-aa.backup";
+    let expected = BackupName { history: "0a1b".into(), sequence: 42, ..name(HOUR, "aa") };
+    assert_eq!(BackupName::parse(text), Some(expected));
+    for (from, to) in
+        [(".42", ".042"), (".42", ".0"), (".42", ".99999999999"), ("0a1b", "a/b"), ("aa.", "x.")]
+    {
+        assert_eq!(BackupName::parse(&text.replace(from, to)), None, "{to}");
+    }
+}
+
+fn spec(keep: u32) -> Backups {
+    Backups {
+        to: BackupLocation::Directory(String::new()),
+        endpoint: None,
+        region: String::new(),
+        interval: Millis(0),
+        keep,
+        keep_days: 0,
+        before_rollout: true,
+    }
+}
+
+#[test]
+fn a_listing_reveals_a_lost_backup_and_another_writer() {
+    let numbered =
+        |history: &str, sequence| BackupName { history: history.into(), sequence, ..name(0, "aa") };
+    let mut record =
+        LastBackup::new(numbered("main", 5).to_string(), &spec(1), 1, Timestamp(0), &State::default());
+    let mut findings = |stored: &[BackupName]| {
+        compare_with_storage(&mut record, stored, Timestamp(1));
+        (record.missing.take().is_some(), record.foreign.take().map(|it| it.name))
+    };
+    assert_eq!(findings(&[numbered("dead", 9), numbered("main", 5)]), (false, None));
+    assert_eq!(findings(&[numbered("dead", 8), numbered("main", 6)]), (false, None));
+    assert_eq!(findings(&[numbered("main", 4)]), (true, None));
+    let copy = numbered("copy", 6);
+    assert_eq!(findings(&[copy.clone(), numbered("main", 5)]), (false, Some(copy.to_string())));
+    assert_eq!(findings(&[copy, numbered("main", 5)]), (false, None));
+}
+
 #[tokio::test]
-async fn the_last_good_backup_survives_failures_and_a_wrong_clock() {
+async fn each_cluster_keeps_its_last_good_backup_despite_failures_copies_and_wrong_clocks() {
     assert_eq!(simulate_retention().await, Ok(()));
     leave_out(&[Protection::BackupReadBack]);
     assert_eq!(simulate_retention().await, Err("a failed backup has changed the stored ones"));
@@ -92,43 +140,94 @@ async fn the_last_good_backup_survives_failures_and_a_wrong_clock() {
     assert_eq!(simulate_retention().await, Err("the backup of another cluster is gone"));
 }
 
-/// Returns the first violation.
+/// A cluster in one account.
+struct Simulated {
+    managers: Backup,
+    site: Site,
+    /// What this account has written, in that order.
+    written: Vec<BackupName>,
+}
+
+impl Simulated {
+    /// Replaces this account's cluster by a restore, which begins `lineage`.
+    fn restore(&mut self, mut backup: Backup, lineage: u32, stored: &[BackupName]) {
+        prepare_restore(&mut backup, &self.site, stored);
+        backup.state.lineages = backup.state.lineages.followed_by(lineage, LogIndex(7));
+        self.site.insert(lineage);
+        self.managers = backup;
+    }
+}
+
+/// Three accounts share one storage, and restore each other's backups. Returns the first violation.
 async fn simulate_retention() -> Result<(), &'static str> {
-    for seed in 0..4 {
-        let (mut chance, directory, key) =
-            (rand::rngs::StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap(), Key::draw());
-        let (store, to) =
-            (Store::Directory(directory.path().into()), BackupLocation::Directory(String::new()));
-        let spec = Backups {
-            to,
-            endpoint: None,
-            region: String::new(),
-            interval: Millis(0),
-            keep: 1,
-            keep_days: 0,
-            before_rollout: true,
-        };
+    for seed in 0..8 {
+        let mut chance = rand::rngs::StdRng::seed_from_u64(seed);
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::Directory(directory.path().into());
+        let key = Key::draw();
+        let spec = spec(chance.random_range(1..4));
         let namesake = name(0, "aa");
-        store.write(&namesake, chunks(b"other", 9)).await.unwrap();
-        for round in 1..25 {
-            let new = name((round + chance.random_range(0..5)) * HOUR + round, &key.id());
-            let (before, fault) = (store.list("my-prod").await.unwrap(), chance.random_range(0..3));
-            let whole = seal(&key, state(), chunks(b"data", 2));
+        let of_earlier_release = name(99 * HOUR, &key.id());
+        let mut original = Backup::decode(state().into()).unwrap();
+        original.state.lineages = 1.into();
+        let mut clusters = [Site::from([1]), Site::new(), Site::new()].map(|site| Simulated {
+            managers: original.clone(),
+            site,
+            written: Vec::new(),
+        });
+        for it in [&namesake, &of_earlier_release] {
+            store.write(it, seal(&key, original.encode().into(), chunks(b"old", 9))).await.unwrap();
+        }
+        clusters[0].written.push(of_earlier_release);
+        for round in 2..40 {
+            let before = store.list("my-prod").await.unwrap();
+            let index = chance.random_range(0..clusters.len());
+            let cluster = &mut clusters[index];
+            let restores = cluster.site.is_empty() || chance.random_ratio(1, 6);
+            if restores {
+                let own = Vec::from_iter(before.iter().filter(|it| **it != namesake));
+                let chosen = own[chance.random_range(0..own.len())];
+                let backup = Sealed::read(store.read(chosen)).await.unwrap().state(&key).await.unwrap();
+                cluster.restore(backup, round, &before);
+            }
+            let state = &mut cluster.managers.state;
+            let history = History::of(state);
+            let wrong_clock = name(chance.random_range(0..99 * HOUR), &key.id());
+            let new =
+                BackupName { sequence: history.next_sequence(state), history: history.id, ..wrong_clock }
+                    .after(&before);
+            let encoded = Vec::from(cluster.managers.encode());
+            let fault = if restores { 2 } else { chance.random_range(0..3) };
             let sealed = match fault {
-                0 => whole.take(3).boxed_local(),
-                1 => seal(&key, state(), stream::iter([Err(Failure::new("etcd has stopped"))]).boxed_local()),
-                _ => whole,
+                0 => seal(&key, encoded, chunks(b"data", 2)).take(3).boxed_local(),
+                1 => seal(&key, encoded, stream::iter([Err(Failure::new("etcd has stopped"))]).boxed_local()),
+                _ => seal(&key, encoded, chunks(b"data", 2)),
             };
             let is_saved = save(&store, &spec, &new, &key, sealed).await.is_ok();
             let after = store.list("my-prod").await.unwrap();
-            if !after.contains(&namesake) {
+            if before.iter().any(|it| !after.contains(it) && !cluster.written.contains(it)) {
                 return Err("the backup of another cluster is gone");
             }
             if fault != 2 && after != before {
                 return Err("a failed backup has changed the stored ones");
             }
             assert_eq!((is_saved, directory.path().read_dir().unwrap().count()), (fault == 2, after.len()));
-            assert!(!is_saved || after[1] == new, "seed {seed}: {after:?}");
+            if !is_saved {
+                continue;
+            }
+            let record = LastBackup::new(new.to_string(), &spec, 1, Timestamp(0), &State::default());
+            let variable =
+                Variable { value: serde_json::json!(record).to_string().into(), index: LogIndex(7) };
+            cluster.managers.state.variables.insert(VARIABLE.to_owned(), variable);
+            cluster.written.push(new.clone());
+            let is_of_history = |it: &&BackupName| it.key_id == new.key_id && it.history == new.history;
+            let remaining = after.iter().rev().filter(is_of_history);
+            let latest = cluster.written.iter().rev().filter(is_of_history).take(spec.keep as usize);
+            assert!(remaining.eq(latest), "seed {seed}: {after:?}");
+            for (other, it) in clusters.iter().enumerate() {
+                let is_claimed = has_run_at(&clusters[index].managers.state, &it.site);
+                assert_eq!(is_claimed, other == index, "seed {seed}: a plain restore in account {other}");
+            }
         }
     }
     Ok(())

@@ -21,7 +21,7 @@ const LAYOUT: &str = "1";
 const FLANNEL: &str = include_str!("flannel.yaml");
 
 /// Keys in `Resolved`.
-pub(crate) const SSH_KEY: &str = "SSHKey";
+pub(crate) const SSH_KEY: &str = blueprint::Cluster::SSH_KEY;
 pub(crate) const CANNOT_START: &str = "CannotStartMachines";
 const LAYOUT_KEY: &str = "Layout";
 const RUNS_PODS: &str = "ControlPlaneRunsPods";

@@ -197,26 +197,11 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
         check(&pool.path("Image"), pool.image.is_some(), has.image, None, RAW);
         check(&pool.path("Spot"), pool.is_spot, has.spot, None, RAW);
     }
-    const CLUSTER_PORTS: [u16; 8] = [22, 2377, 2379, 2380, 6443, 7701, 7946, 10_250];
-    for port in access.public_ports.iter().filter(|it| CLUSTER_PORTS.contains(it)) {
-        problems.push(format!("Access.PublicPorts: {port} belongs to the cluster itself and cannot be public; use Access.From to allow SSH and API access"));
-    }
-    if provider.options.contains_key("namespace") {
-        problems
-            .push("Provider.Options.namespace: the cluster sets this option itself; remove it".to_owned());
-    }
     if let Some(kind) = builtin::kind(plugin) {
         for key in provider.options.keys().chain(provider.files.keys()).filter(|it| !kind.takes(it)) {
             let known = Vec::from_iter(kind.options.iter().map(|it| it.key)).join(", ");
             problems.push(format!("Provider: `{plugin}` has no option `{key}`; its options are {known}"));
         }
-    }
-    let is_credential =
-        |key: &&String| ["token", "password", "secret", "api-key"].iter().any(|it| key.ends_with(it));
-    for key in provider.options.keys().filter(is_credential) {
-        problems.push(format!(
-            "Provider.Options.{key}: every viewer could read this secret; set the option's environment variable instead"
-        ));
     }
     problems
 }

@@ -46,6 +46,10 @@ async fn a_mistake_is_refused_with_its_field() {
         ("AAAA}", "}", "Access.SSHKey"),
         ("digitalocean", "hetzner", "Access.From: `hetzner` needs"),
         ("digitalocean", "digitalocean, Options: {rate: 1}", "no option `rate`"),
+        ("{SSHKey", "{PublicPorts: [2377], SSHKey", "2377 belongs to the cluster itself"),
+        ("  Workers:", "  Backups: off\n  Workers:", "Backups: expected a map or `none`"),
+        ("  Workers:", "  Backups: {To: ''}\n  Workers:", "Backups.To"),
+        ("  Workers:", "  Backups: {Region: nbg1}\n  Workers:", "To names no bucket"),
         ("digitalocean", "rackhd", "takes no boot data"),
         ("digitalocean", "digitalocean, Options: {token: x}", "every viewer"),
     ] {
@@ -63,6 +67,9 @@ fn validation_without_a_provider_notices_a_mistyped_policy() {
     assert_eq!(check(FILE), Ok(()));
     let error = check(&FILE.replace("Size: 2", "Size: 2, Updating: {MaxSurg: 1}")).unwrap_err();
     assert!(error.starts_with("f: Workers.general.Updating.MaxSurg: unknown field"), "{error}");
+    let add_ons = String::from_iter((0..500).map(|it| format!("a{it}: {{Manifest: x}}, ")));
+    let error = check(&FILE.replace("1.34.3", &format!("1.34.3, AddOns: {{{add_ons}}}"))).unwrap_err();
+    assert!(error.contains("more than 50 add-ons"), "{error}");
 }
 
 #[tokio::test]
@@ -93,6 +100,14 @@ async fn sizes_and_other_pools_change_no_template() {
         Vec::from_iter(after.objects.iter().map(|it| it.key.path())),
         ["cluster/prod", "autoscaler/prod-general"]
     );
+}
+
+#[tokio::test]
+async fn the_choice_of_backups_changes_no_template() {
+    let default = expand(FILE).await.unwrap();
+    for backups in ["none", "{Keep: 2}", "{To: s3://bucket}"] {
+        assert_eq!(expand(&format!("{FILE}  Backups: {backups}")).await.unwrap().specs, default.specs);
+    }
 }
 
 #[tokio::test]

@@ -10,6 +10,9 @@ use futures_util::future::join_all;
 use super::finding::{bad, good, of_check, of_plugin, warning};
 use crate::reads::plugins_of_managers;
 
+/// With less free space, the next snapshot or write-ahead log may not fit.
+const MIN_FREE_BYTES: u64 = 128 << 20;
+
 pub(super) async fn check(
     client: &Client,
     status: &pb::ClusterStatus,
@@ -18,7 +21,7 @@ pub(super) async fn check(
 ) {
     let reachable: Vec<pb::Node> =
         status.nodes.iter().filter(|it| it.status == "Reachable").cloned().collect();
-    backup_keys(client, &reachable, findings).await;
+    machines(client, &reachable, findings).await;
     if !with_plugins {
         return;
     }
@@ -72,24 +75,57 @@ fn plugins(manager: &str, listed: &[pb::Plugin], used: &BTreeSet<&str>) -> Vec<F
     findings
 }
 
-async fn backup_keys(client: &Client, nodes: &[pb::Node], findings: &mut Vec<Finding>) {
+async fn machines(client: &Client, nodes: &[pb::Node], findings: &mut Vec<Finding>) {
     let client = &client.clone().with_deadline(Duration::from_secs(3));
     let inspect = async |node: &pb::Node| {
         let request = pb::InspectNodeRequest { manager: node.id.to_string() };
-        let details = client.call(async |c| c.nodes().inspect(request.clone()).await).await;
-        details.map(|it| it.backup_key).unwrap_or_default()
+        client.call(async |c| c.nodes().inspect(request.clone()).await).await.unwrap_or_default()
     };
-    let keys = join_all(nodes.iter().map(inspect)).await;
-    if keys.iter().any(|it| it == "NotExported") {
+    let details = join_all(nodes.iter().map(inspect)).await;
+    if details.iter().any(|it| it.backup_key == "NotExported") {
         findings.push(warning(
             "the backup key exists only on the managers, so the backups cannot be restored if all managers are lost",
             "run `infrakit backup --export-key FILE`, and store the file away from the backups",
         ));
     }
-    for (node, _) in nodes.iter().zip(&keys).filter(|(_, key)| *key == "InBackupDirectory") {
+    findings.extend(nodes.iter().zip(&details).flat_map(|(node, it)| machine(&node.name, it)));
+}
+
+fn machine(manager: &str, details: &pb::NodeDetails) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if details.backup_key == "InBackupDirectory" {
         findings.push(warning(
-            format!("manager `{}` has its backup key in the same directory as its backups", node.name),
+            format!("manager `{manager}` has its backup key in the same directory as its backups"),
             "move backup.key to a safe place, since existing backups need it; new backups then use the cluster's key",
         ));
+    }
+    if !details.backup_error.is_empty() {
+        findings.push(warning(
+            format!("the backup service beside manager `{manager}` fails: {}", details.backup_error),
+            "correct the cause; the manager tries again by itself",
+        ));
+    }
+    if let Some(free) = details.disk_free_bytes.filter(|it| *it < MIN_FREE_BYTES) {
+        findings.push(bad(
+            format!("manager `{manager}` has only {} MiB free in {}", free >> 20, details.data_dir),
+            "free some space on that disk; a manager stops when it cannot write",
+        ));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_and_a_failing_local_backup_are_reported() {
+        let grades = |disk_free_bytes, error: &str| {
+            let details =
+                pb::NodeDetails { disk_free_bytes, backup_error: error.into(), ..Default::default() };
+            Vec::from_iter(machine("m2", &details).into_iter().map(|it| it.grade))
+        };
+        assert_eq!(grades(Some(0), "no space"), ["warn", "FAIL"]);
+        assert!(grades(Some(1 << 30), "").is_empty() && grades(None, "").is_empty());
     }
 }

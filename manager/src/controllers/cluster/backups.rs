@@ -28,11 +28,16 @@ pub(super) struct BackupSchedule {
     running: Option<Background<Result<(), String>>>,
     error: Option<String>,
     not_before: Timestamp,
+    began: Option<Timestamp>,
 }
 
 impl BackupSchedule {
     pub(super) fn new(spec: Backups, control_plane: GroupId) -> Self {
-        Self { spec, control_plane, running: None, error: None, not_before: Timestamp(0) }
+        Self { spec, control_plane, running: None, error: None, not_before: Timestamp(0), began: None }
+    }
+
+    pub(super) fn spec(&self) -> &Backups {
+        &self.spec
     }
 
     pub(super) fn advance<W: World>(&mut self, context: &mut Context<W>) -> BackupStatus {
@@ -58,8 +63,9 @@ impl BackupSchedule {
                 world.back_up().await
             }));
         }
-        let due =
-            last.as_ref().map_or(context.object.committed_at, |it| Timestamp(it.at_ms) + self.spec.interval);
+        // An upgrade turns the backups of a cluster on without a new revision, so the first is due when this leader begins.
+        let first_due = *self.began.get_or_insert(now);
+        let due = last.as_ref().map_or(first_due, |it| Timestamp(it.at_ms) + self.spec.interval);
         let what = match &self.error {
             Some(why) => format!("the backup fails: {why}"),
             None if now > due + self.spec.interval => {
@@ -67,8 +73,11 @@ impl BackupSchedule {
             }
             None => return BackupStatus::Due(None),
         };
-        let last =
-            last.map_or("no backup exists yet".to_owned(), |it| format!("the last one is {}", it.name));
+        let last = match last {
+            None => "no backup exists yet".to_owned(),
+            Some(it) if it.is_missing() => format!("the last one, {}, is no longer in the storage", it.name),
+            Some(it) => format!("the last one is {}", it.name),
+        };
         BackupStatus::Due(Some(Problem {
             message: format!("{what}; {last}"),
             next: "infrakit cluster backup FILE".to_owned(),

@@ -40,9 +40,9 @@ pub(super) async fn describe(
         pools,
         backup_location: spec.backups.as_ref().map(location).unwrap_or_default(),
         backup_interval_ms: spec.backups.as_ref().map_or(0, |it| it.interval.0),
-        last_backup: LastBackup::of(state).map(|it| pb::VerifiedBackup {
+        last_backup: LastBackup::of(state).filter(|it| !it.is_missing()).map(|it| pb::VerifiedBackup {
+            location: it.place(),
             name: it.name,
-            location: it.location,
             at_ms: it.at_ms,
             bytes: it.bytes,
         }),

@@ -9,6 +9,7 @@ import { badge, card, columns, empty, facts, memberLink, prose, readyMeter, rowB
 import { itemTable, objectFrame, revisionFact } from "./object.js";
 
 const MAX_MACHINES = 30;
+const BACKUP_WARNINGS = ["NoExternalBackup", "BackupMissing", "BackupStorageShared"];
 const ADD_ON = /^add-on(s$| )/;
 
 function poolItem({ name, group, machineType, min, max, row, autoscaler }) {
@@ -57,9 +58,11 @@ function versions({ orchestrator, version }, pools, nodes) {
 }
 
 function backups({ lastBackup: last, backupLocation, backupIntervalMs }, { conditions }) {
-  if (!backupLocation && !last) return empty(prose("No backups are taken. Add `Backups` to the cluster's file."));
+  if (!backupLocation && !last) return empty(prose("No backups are taken, because the cluster's file has `Backups: none`."));
   const isLate = conditions.some((it) => it.type === "BackupLate");
+  const warnings = conditions.filter((it) => BACKUP_WARNINGS.includes(it.type));
   return facts([
+    ["Warning", warnings.length > 0 && warnings.map((it) => h("p", sentence(it.message)))],
     ["Last backup", [last ? [time(last.atMs), `, ${bytes(last.bytes)} `] : "none yet ", isLate && badge("Attention", "Late")]],
     ["File", last && h("code", last.name)],
     ["Stored in", last?.location ?? backupLocation],

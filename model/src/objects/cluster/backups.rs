@@ -32,6 +32,8 @@ pub enum BackupLocation {
         prefix: String,
     },
     Directory(String),
+    /// Without `To`: each control-plane machine keeps its own backups.
+    Machines,
 }
 
 impl FromStr for BackupLocation {
@@ -64,24 +66,35 @@ impl fmt::Display for BackupLocation {
         match self {
             Self::Bucket { name, prefix } => write!(f, "s3://{name}/{prefix}"),
             Self::Directory(path) => f.write_str(path),
+            Self::Machines => f.write_str("the control-plane machines"),
         }
     }
 }
 
 impl Backups {
+    /// The secrets with the ID and the secret of the bucket's access key.
+    pub const ACCESS_KEY_SECRETS: [&str; 2] =
+        ["cluster.backup.access-key-id", "cluster.backup.secret-access-key"];
+
     pub(super) fn read(it: Field<'_>) -> Option<Self> {
-        if it.is_absent() {
+        if !it.is_absent() && !it.value.is_object() {
+            if it.value.as_str() != Some("none") {
+                it.wrong("expected a map or `none`", "write it like {To: s3://BUCKET/prod}");
+            }
             return None;
         }
         let it = it.with_only(&["To", "Endpoint", "Region", "Interval", "Keep", "KeepDays", "BeforeRollout"]);
-        let to = it.get("To").required().text().and_then(|text| {
-            let wrong = |why: &str| it.get("To").wrong(why, "write it like s3://BUCKET/prod or /mnt/backups");
-            text.parse::<BackupLocation>().map_err(wrong).ok()
-        });
+        let is_local = it.get("To").is_absent();
+        let wrong = |why: &str| it.get("To").wrong(why, "write it like s3://BUCKET/prod or /mnt/backups");
+        let to = match is_local {
+            true => Some(BackupLocation::Machines),
+            false => it.get("To").text().unwrap_or_default().parse().map_err(wrong).ok(),
+        };
         let (endpoint, region) = (it.get("Endpoint").text(), it.get("Region").text());
-        if matches!(to, Some(BackupLocation::Directory(_))) && (endpoint.is_some() || region.is_some()) {
+        let lacks_bucket = matches!(to, Some(BackupLocation::Directory(_) | BackupLocation::Machines));
+        if lacks_bucket && (endpoint.is_some() || region.is_some()) {
             it.wrong(
-                "Endpoint and Region apply only to S3, but To is a directory",
+                "Endpoint and Region apply only to S3, but To names no bucket",
                 "remove them, or write To as s3://BUCKET",
             );
         }
@@ -97,9 +110,10 @@ impl Backups {
             endpoint,
             region: region.unwrap_or_else(|| "us-east-1".to_owned()),
             interval,
-            keep: it.get("Keep").number(1, 10_000).unwrap_or(24),
-            keep_days: it.get("KeepDays").number(0, 3650).unwrap_or(30),
-            before_rollout: it.get("BeforeRollout").flag().unwrap_or(true),
+            keep: it.get("Keep").number(1, 10_000).unwrap_or(if is_local { 6 } else { 24 }),
+            keep_days: it.get("KeepDays").number(0, 3650).unwrap_or(if is_local { 3 } else { 30 }),
+            // A rollout replaces the machines that have the local backups, and may be the cure for their full disks.
+            before_rollout: it.get("BeforeRollout").flag().unwrap_or(!is_local),
             to: to?,
         })
     }

@@ -8,7 +8,7 @@ select_part() {
     case $1 in
         boot)
             units=(infrakit-boot infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*') packages=() links=
-            paths=(/var/lib/infrakit{,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
+            paths=(/var/lib/infrakit{,-backups,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
                 /lib/systemd/system/infrakit{,-plugins}.service
                 /lib/systemd/system/infrakit-backup{.socket,@.service} /etc/systemd/system/sockets.target.wants/infrakit-backup.socket
                 /etc/sudoers.d/infrakit-admin /home/infrakit-admin/.ssh /etc/ssh/sshd_config.d/00-infrakit.conf) ;;

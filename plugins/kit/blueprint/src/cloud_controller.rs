@@ -10,12 +10,11 @@ use crate::{CLUSTER_TAG, Cluster, reference};
 pub const CREATED_FOR_TAG: &str = "infrakit.created-for";
 /// The name of the resource in which the cloud controller creates its load balancers.
 pub const NETWORK: &str = "network";
-const RESOLVED_KEY: &str = "CloudController";
 
 /// Records whether a new cluster gets a cloud controller. A Node's provider ID cannot change, so neither can this choice.
 pub fn record_at_creation(cluster: &mut Cluster) {
     if may_be_enabled(cluster) {
-        cluster.resolved.insert(RESOLVED_KEY.to_owned(), true.to_string());
+        cluster.resolved.insert(Cluster::CLOUD_CONTROLLER.to_owned(), true.to_string());
     }
 }
 
@@ -26,7 +25,7 @@ pub fn may_be_enabled(cluster: &Cluster) -> bool {
 
 /// Whether the cluster was created with a cloud controller.
 pub fn is_enabled(cluster: &Cluster) -> bool {
-    cluster.resolved.contains_key(RESOLVED_KEY)
+    cluster.resolved.contains_key(Cluster::CLOUD_CONTROLLER)
 }
 
 /// The tags by which `cluster delete` finds the CSI driver's volumes, as `KEY=VALUE,...`.
