@@ -1,5 +1,6 @@
 //! `infrakit cluster init`: writes a cluster's file.
 
+use std::io::IsTerminal;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -43,6 +44,15 @@ pub(crate) struct InitArgs {
     /// Your public SSH key [default: the first of id_ed25519.pub, id_ecdsa.pub and id_rsa.pub in ~/.ssh]
     #[arg(long, value_name = "FILE")]
     ssh_key: Option<PathBuf>,
+    /// A bucket for backups, such as s3://BUCKET/prod, or `none` [default: ask on a terminal; else only the control-plane machines keep backups]
+    #[arg(long, value_name = "URL")]
+    backups: Option<String>,
+    /// The URL of the bucket's service, unless that is AWS
+    #[arg(long, value_name = "URL", requires = "backups")]
+    backups_endpoint: Option<String>,
+    /// The bucket's region [default: us-east-1]
+    #[arg(long, value_name = "REGION", requires = "backups")]
+    backups_region: Option<String>,
     /// Overwrite the file if it exists
     #[arg(long)]
     force: bool,
@@ -72,6 +82,9 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
             args.provider
         )));
     }
+    if args.backups.is_none() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
+        offer_bucket(&mut args);
+    }
     let text = text(&name, &args, has);
     Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], &Reading::default())?;
     write_target(
@@ -80,6 +93,33 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
         &format!("review it, and run `infrakit cluster create {}`", args.file.display()),
         global,
     )
+}
+
+/// `None` for an empty answer.
+fn ask(question: &str) -> Option<String> {
+    eprint!("{question}: ");
+    let answer = std::io::stdin().lines().next()?.ok()?;
+    Some(answer.trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+fn offer_bucket(args: &mut InitArgs) {
+    eprintln!("Without a bucket, the cluster's backups are lost with its control-plane machines.");
+    args.backups = ask("Bucket for backups, such as s3://BUCKET/prod (Enter to skip)");
+    if args.backups.as_ref().is_some_and(|it| it.starts_with("s3://")) {
+        args.backups_endpoint = ask("URL of its service (Enter for AWS)");
+        args.backups_region = ask("Its region (Enter for us-east-1)");
+    }
+}
+
+fn backups_line(args: &InitArgs) -> String {
+    let fields =
+        [("To", &args.backups), ("Endpoint", &args.backups_endpoint), ("Region", &args.backups_region)];
+    let given = fields.into_iter().filter_map(|(name, it)| Some(format!("{name}: {}", scalar(it.as_ref()?))));
+    match args.backups.as_deref() {
+        None => r#"# Backups: {To: "s3://BUCKET/prod"}    # without it, only the control-plane machines keep backups"#.to_owned(),
+        Some("none") => "Backups: none".to_owned(),
+        Some(_) => format!("Backups: {{{}}}", Vec::from_iter(given).join(", ")),
+    }
 }
 
 async fn own_address(url: &str) -> Result<Ipv4Addr, Failure> {
@@ -151,6 +191,7 @@ fn text(name: &str, args: &InitArgs, has: Features) -> String {
     let from = format!("[{}]", Vec::from_iter(args.from.iter().map(|it| scalar(it))).join(", "));
     let (from, machine) = (field("From", has.firewall.then_some(&from)), field("Type", has.machine_type));
     let (name, key) = (scalar(name), scalar(&key_path(args.ssh_key.as_ref())));
+    let backups = backups_line(args);
     format!(
         "# `infrakit explain cluster` describes the fields.
 kind: cluster
@@ -162,6 +203,7 @@ properties:
   Workers:
     general: {{Size: 2{machine}}}
   Access: {{SSHKey: {key}{from}}}
+  {backups}
 "
     )
 }
