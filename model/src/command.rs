@@ -319,6 +319,7 @@ impl Change {
         match self {
             Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
             Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,
+            Change::DeclareObjects { objects, .. } if objects.iter().any(|it| !it.confirmed.is_empty()) => 5,
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),

@@ -72,7 +72,7 @@ pub(crate) struct CommitArgs {
     /// Confirm that resources which hold data, such as volumes, may be replaced or removed
     #[arg(long)]
     allow_data_loss: bool,
-    /// Do not ask for confirmation before pruning
+    /// Do not ask for confirmation before pruning, or before a risky change of a cluster
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

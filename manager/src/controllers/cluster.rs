@@ -9,7 +9,7 @@ mod warnings;
 use async_trait::async_trait;
 use model::GroupId;
 use model::objects::ObjectSpec;
-use model::objects::cluster::Cluster;
+use model::objects::cluster::{Cluster, ConfirmedBy, check_change};
 use spi::AddOnStatus;
 
 use super::context::Context;
@@ -55,8 +55,13 @@ fn add_on_items(all: Option<Vec<AddOnStatus>>) -> Vec<Item> {
 
 #[async_trait]
 impl<W: World> Controller<W> for ClusterController {
-    async fn preview(&self, _: &Proposal<'_, W>) -> Preview {
-        Preview::default()
+    async fn preview(&self, proposal: &Proposal<'_, W>) -> Preview {
+        let new = proposal.spec.read(Cluster::read);
+        let old = proposal.before.running_cluster(&proposal.spec.key);
+        let required = old.and_then(|old| check_change(&old, &new).ok()).unwrap_or_default();
+        let consents = required.into_iter().filter(|it| it.confirmed_by() == ConfirmedBy::User);
+        let warnings = consents.map(|it| format!("{}; applying this needs a confirmation", it.reason()));
+        Preview { warnings: warnings.collect(), ..Preview::default() }
     }
 
     async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String> {

@@ -18,4 +18,4 @@ mod scripts;
 mod set;
 pub(super) mod sizes;
 
-pub(super) use set::ChangeSet;
+pub(super) use set::{ChangeSet, confirmations};

@@ -3,6 +3,7 @@
 use api::proto::spec_files_server::SpecFiles;
 use api::{Code, Error, PlanFile, proto as pb};
 use model::draft::{self, Draft, Yaml};
+use model::objects::cluster::ConfirmedBy;
 use model::problem::{Place, excerpt};
 use model::{GroupId, Problem, Problems, Revision, Role, State};
 use serde_json::{Value, json};
@@ -10,8 +11,8 @@ use similar::TextDiff;
 use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
-use super::changes::ChangeSet;
 use super::changes::documents::{self, shown_spec};
+use super::changes::{ChangeSet, confirmations};
 use super::object::key;
 use super::rollout::kept;
 use super::{Answered, Service, principal, role};
@@ -61,6 +62,7 @@ impl SpecFiles for Service {
     async fn apply(&self, request: Request<pb::ApplySpecFileRequest>) -> Answered<pb::ObjectsApplied> {
         let (by, asked) = (principal(&request), request.into_inner());
         let id = api::request_id(&asked.request_id)?;
+        confirmations(&asked.confirm, &[ConfirmedBy::User])?;
         let draft = parse(asked.text).await?.map_err(|problems| {
             let first =
                 problems.to_string().lines().take(MAX_PROBLEMS_IN_ERROR).map(excerpt).collect::<Vec<_>>();
@@ -88,6 +90,7 @@ impl SpecFiles for Service {
         }
         request.commit.get_or_insert_default().request_id = api::request_id_bytes(id);
         (request.note, request.allow_data_loss) = (asked.note, asked.allow_data_loss);
+        request.confirm = asked.confirm;
         Ok(Response::new(self.apply_changes(ChangeSet::of(request)?, &by).await?))
     }
 

@@ -1,5 +1,8 @@
 //! The log entries about objects. Since feature level 3.
 
+use std::collections::BTreeSet;
+
+use super::cluster::Requirement;
 use super::spec::ObjectSpec;
 use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, InstanceRef, ObjectKey, Revision, Term};
@@ -18,6 +21,8 @@ pub struct ObjectDeclaration {
     pub repair: bool,
     /// The instance with which each of these owned groups starts when it is declared. Since feature level 4.
     pub imports: Vec<(GroupId, InstanceRef)>,
+    /// For a cluster: the requirements that its client has met. Since feature level 5.
+    pub confirmed: BTreeSet<Requirement>,
 }
 
 impl From<ObjectSpec> for ObjectDeclaration {
@@ -29,6 +34,7 @@ impl From<ObjectSpec> for ObjectDeclaration {
             lost_parts: Vec::new(),
             repair: false,
             imports: Vec::new(),
+            confirmed: BTreeSet::new(),
         }
     }
 }

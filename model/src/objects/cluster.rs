@@ -2,6 +2,7 @@
 //! together with them. The stored object keeps the values that were resolved for it.
 
 mod backups;
+mod change;
 mod image_source;
 mod pool;
 mod ranges;
@@ -17,6 +18,7 @@ use super::spec::{Kind, Relations};
 use crate::ids::{GroupId, ObjectKey, PluginName};
 
 pub use backups::{BackupLocation, Backups};
+pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
 pub use image_source::ImageSource;
 pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};
 pub use webhook::Webhook;

@@ -1,12 +1,106 @@
-//! A `cluster` object only describes its groups, so a change to the object alone would not do what its author expects.
+//! The rules for a `cluster` object and its groups, which hold for every client.
 
+use super::State;
+use super::object_state::ObjectState;
+use crate::access::secret::SecretName;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{Change, Declaration, Verb};
 use crate::ids::ObjectKey;
 use crate::objects::ObjectSpec;
-use crate::objects::cluster::is_cluster;
+use crate::objects::change::ObjectDeclaration;
+use crate::objects::cluster::{
+    Backups, Cluster, ConfirmedBy, Requirement, check_change, check_flavor_change, is_cluster,
+};
 
-pub(super) fn check(change: &Change) -> Result<(), Refusal> {
+fn invalid(key: &ObjectKey, why: impl std::fmt::Display) -> Refusal {
+    ObjectRefusal::Invalid.because(format!("{}: {why}", key.path()))
+}
+
+impl State {
+    pub(super) fn check_cluster_rules(&self, change: &Change) -> Result<(), Refusal> {
+        check_is_whole(change)?;
+        if self.level < 5 {
+            return Ok(());
+        }
+        match change {
+            Change::Declare { items } => self.check_control_plane(items),
+            Change::DeclareObjects { objects, groups, renames, .. } => {
+                if let Some(key) = renames.objects.keys().find(|it| is_cluster(it)) {
+                    return Err(invalid(key, "a cluster cannot be renamed"));
+                }
+                let mut clusters = objects.iter().filter(|it| is_cluster(&it.spec.key));
+                clusters.try_for_each(|it| self.check_cluster_change(it))?;
+                self.check_control_plane(groups)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn stored_cluster(&self) -> Option<&ObjectState> {
+        self.objects.iter().find(|(key, it)| is_cluster(key) && !it.deleting).map(|(_, it)| &**it)
+    }
+
+    /// The stored cluster that a new spec for `key` has to follow.
+    ///
+    /// Only a restore pauses a cluster. It then creates the control plane again from the file, possibly in another place.
+    pub fn running_cluster(&self, key: &ObjectKey) -> Option<Cluster> {
+        let object = self.objects.get(key).filter(|it| !it.deleting && it.paused.is_none())?;
+        Some(object.spec.read(Cluster::read))
+    }
+
+    fn check_cluster_change(&self, declaration: &ObjectDeclaration) -> Result<(), Refusal> {
+        let key = &declaration.spec.key;
+        if let Some(other) = self.stored_cluster().filter(|_| !self.objects.contains_key(key)) {
+            return Err(invalid(key, format!("these managers already run {}", other.spec.key.path())));
+        }
+        let Some(old) = self.running_cluster(key) else { return Ok(()) };
+        let new = declaration.spec.read(Cluster::read);
+        if new.groups.first() != old.groups.first() {
+            return Err(invalid(key, "the control plane cannot move to another group"));
+        }
+        let required = check_change(&old, &new).map_err(|it| invalid(key, it))?;
+        let mut unmet = required.difference(&declaration.confirmed).filter(|it| !self.meets(**it));
+        let Some(requirement) = unmet.next() else { return Ok(()) };
+        let remedy = match requirement.confirmed_by() {
+            ConfirmedBy::User => format!("confirm `{}` in the request", requirement.code()),
+            ConfirmedBy::Client | ConfirmedBy::State => {
+                "apply the cluster's file with `infrakit apply FILE`, of release 0.6.0 or later".to_owned()
+            }
+        };
+        Err(invalid(key, format!("{}; {remedy}", requirement.reason())))
+    }
+
+    fn meets(&self, requirement: Requirement) -> bool {
+        match requirement {
+            Requirement::BackupKeySaved => self.backup_key.as_ref().is_some_and(|it| it.exported),
+            Requirement::AccessKeyStored => {
+                Backups::ACCESS_KEY_SECRETS.iter().all(|it| self.secrets.contains_key(&SecretName::new(*it)))
+            }
+            _ => false,
+        }
+    }
+
+    fn check_control_plane(&self, groups: &[Declaration]) -> Result<(), Refusal> {
+        let Some(object) = self.stored_cluster() else { return Ok(()) };
+        for new in groups.iter().filter_map(|it| it.spec.as_group()) {
+            let Some(old) = self.group(&new.id) else { continue };
+            let was = &old.spec.template.flavor.properties;
+            let is = &new.template.flavor.properties;
+            let key = ObjectKey::group(&new.id);
+            if was == is || !object.spec.relations.uses.contains(&key.clone().into()) {
+                continue;
+            }
+            let cluster = object.spec.read(Cluster::read);
+            if cluster.groups.first() == Some(&new.id) {
+                check_flavor_change(&cluster, was, is).map_err(|it| invalid(&key, it))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The object only describes its groups, so a change to the object alone would not do what its author expects.
+fn check_is_whole(change: &Change) -> Result<(), Refusal> {
     let (key, why) = match change {
         Change::DeclareObjects { objects, groups, .. } => (
             objects.iter().map(|it| &it.spec).find(|it| lacks_its_groups(it, groups)).map(|it| &it.key),

@@ -18,7 +18,7 @@ use crate::text::{self, Form, Lookup, Origin, Placeholder, Unresolved};
 impl State {
     /// Why objects forbid a change to groups, if they do.
     pub(super) fn check_against_objects(&self, change: &Change) -> Result<(), Refusal> {
-        super::clusters::check(change)?;
+        self.check_cluster_rules(change)?;
         match change {
             // Below level 3, a reference is text like any other.
             Change::Declare { items } if self.level >= 3 => {

@@ -1,4 +1,5 @@
 mod boots;
+mod clusters;
 mod object_resize;
 mod objects;
 mod rebuild;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::answer::ObjectRefusal;
 use model::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, ReportedChanges};
+use model::objects::cluster::Requirement;
 use model::objects::takeover::Renames;
 use model::objects::{ObjectSpec, Relations, Target};
 use model::state::{ObjectRevision, ObjectState, Paused};
@@ -48,12 +49,17 @@ pub(super) fn declaration(it: &ObjectDeclaration) -> pb::declare_objects::Item {
         allow_data_loss: it.allow_data_loss,
         repair: it.repair,
         lost_parts: it.lost_parts.clone(),
+        confirmed: it.confirmed.iter().map(|it| it.code().to_owned()).collect(),
         imports: it.imports.iter().map(|(group, it)| member_of((group, it))).collect(),
     }
 }
 
 pub(super) fn from_declaration(it: pb::declare_objects::Item) -> Result<ObjectDeclaration, Corrupt> {
+    let requirement = |code: &String| {
+        Requirement::from_code(code).ok_or_else(|| Corrupt(format!("unknown requirement `{code}`")))
+    };
     Ok(ObjectDeclaration {
+        confirmed: it.confirmed.iter().map(requirement).collect::<Result<_, _>>()?,
         spec: from_object_spec(it.spec)?,
         if_revision: it.if_revision.map(Revision),
         allow_data_loss: it.allow_data_loss,
@@ -262,4 +268,23 @@ pub(super) fn from_refusal(it: pb::ObjectRefusal) -> Result<Refusal, Corrupt> {
         Why::Protected => ObjectRefusal::Protected,
     };
     Ok(why.because(it.message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn confirmations_are_read_back_and_an_unknown_one_is_not_skipped() {
+        let spec = ObjectSpec {
+            key: model::objects::key("cluster/prod").unwrap(),
+            document: Opaque::from_json("{}"),
+            relations: Relations::default(),
+        };
+        let confirmed = ObjectDeclaration { confirmed: Requirement::ALL.into(), ..spec.into() };
+        let mut written = declaration(&confirmed);
+        assert_eq!(from_declaration(written.clone()), Ok(confirmed));
+        written.confirmed.push("of-a-later-release".to_owned());
+        assert!(from_declaration(written).is_err());
+    }
 }

@@ -63,7 +63,7 @@ pub(super) async fn commit(
         prune::confirm(&asked, consent.yes).await?;
     }
     if let Some(update) = &cluster {
-        Box::pin(update.prepare(&client, consent.yes)).await?;
+        asked.confirm = Box::pin(update.prepare(&client, consent.yes)).await?;
     }
     let code = finish(&client, &send(&client, &declared, &asked).await?, wait, global).await?;
     if let Some(update) = cluster.filter(|_| wait.wait) {

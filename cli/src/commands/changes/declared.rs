@@ -78,7 +78,9 @@ impl Files {
         }
         let mut asked = declared.request(self.allow_missing_plugins, self.if_revision);
         (asked.apply_set, asked.prune) = (self.set.name(), self.set.prune);
-        Ok(Submission { declared, asked, client: client(global).await?, cluster: None })
+        let client = client(global).await?;
+        let cluster = Box::pin(ClusterUpdate::in_request(&asked, &declared.cluster_path, &client)).await?;
+        Ok(Submission { declared, asked, client, cluster })
     }
 
     /// A cluster has an apply set of its own, so a removed pool is pruned.

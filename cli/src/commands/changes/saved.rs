@@ -8,6 +8,7 @@ use manager::private_file::save;
 
 use super::request::{Consent, apply};
 use super::validation::validated;
+use crate::commands::cluster_spec::update::ClusterUpdate;
 use crate::commands::{client, request_id};
 use crate::global::{Format, Global};
 use crate::input::read_file_within;
@@ -107,6 +108,12 @@ pub(super) async fn commit(
         request.apply_set = apply_set;
     }
     (request.note, request.allow_data_loss) = (consent.note, consent.allow_data_loss);
+    if let Some(update) = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await? {
+        // The managers refuse a plan of another revision, so nothing is prepared for it.
+        if request.if_revisions.get(&update.file.apply_set()) == Some(&update.revision) {
+            request.confirm = Box::pin(update.prepare(&client, consent.yes)).await?;
+        }
+    }
     let applied = apply(&client, &request).await?;
     Ok((client, applied))
 }

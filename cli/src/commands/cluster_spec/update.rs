@@ -1,15 +1,18 @@
 //! A cluster's file as a change to the running cluster.
 
-use api::{Client, Code};
-use blueprint::{Cluster, cloud_controller};
-use manager::cluster_backup::location;
+use std::collections::BTreeSet;
+
+use api::{Client, Code, proto as pb};
+use blueprint::Cluster;
+use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_change, is_cluster};
 
 use super::expand::SSH_KEY;
 use super::file::{ClusterFile, ExistingGroup};
 use super::settings::PluginCredentials;
 use crate::commands::cluster_access::home::Record;
 use crate::commands::cluster_access::members;
-use crate::commands::cluster_backup::credentials;
+use crate::commands::cluster_backup::credentials::{self, lost_with_machine};
+use crate::commands::cluster_backup::local::Durability;
 use crate::commands::{client, confirm, named_host};
 use crate::global::Global;
 use crate::report::{self, Failure};
@@ -40,20 +43,19 @@ pub(crate) async fn client_of(name: &str, global: &Global) -> Result<Client, Fai
     client(&Global { host: Some(host), ..global.clone() }).await
 }
 
-/// Checks that the file can follow the stored cluster, and gives it the values that were resolved for that.
-pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
-    let had_controller = cloud_controller::is_enabled(&old.cluster);
-    let fields = fixed_fields(&old.cluster, had_controller)
-        .into_iter()
-        .zip(fixed_fields(&file.cluster, had_controller));
-    if let Some(((field, was), (_, is))) = fields.into_iter().find(|(was, is)| was != is) {
-        let failure = file.invalid(format!("{field} cannot change from `{was}` to `{is}`"));
-        return Err(failure.remedy(
+/// The managers' own check, before the provider is called or anything is prepared.
+fn requirements(file: &ClusterFile, old: &Cluster) -> Result<BTreeSet<Requirement>, Failure> {
+    check_change(old, &file.cluster).map_err(|it| {
+        file.invalid(it.to_string()).remedy(
             "set the field back to its old value, or create a cluster with another name; nothing was changed",
-        ));
-    }
+        )
+    })
+}
+
+/// Gives the file the values that were resolved for the stored cluster, and checks that it can follow that cluster.
+pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
     file.cluster.resolved = old.cluster.resolved.clone();
-    Ok(())
+    requirements(file, &old.cluster).map(drop)
 }
 
 pub(crate) struct ClusterUpdate {
@@ -65,6 +67,7 @@ pub(crate) struct ClusterUpdate {
 }
 
 impl ClusterUpdate {
+    /// The update to a file that has not been expanded yet.
     pub(crate) async fn new(mut file: ClusterFile, client: &Client) -> Result<Self, Failure> {
         let (old, revision) = stored(client, &file.name).await?;
         inherit(&mut file, &old)?;
@@ -86,6 +89,35 @@ impl ClusterUpdate {
                 "the key file in Access.SSHKey differs from the cluster's key, and is ignored; to change the key, set Access.SSHKey to another path",
             );
         }
+        let mut update = Self::checked(file, old, revision, client).await?;
+        update.file.resolve().await?;
+        Ok(update)
+    }
+
+    /// The update in a request with an expanded cluster, as from a saved plan. `path` names the request's file.
+    pub(crate) async fn in_request(
+        request: &pb::ApplyObjectsRequest,
+        path: &str,
+        client: &Client,
+    ) -> Result<Option<Self>, Failure> {
+        let names_cluster =
+            |it: &&pb::ObjectSpec| model::objects::key(&it.name).is_ok_and(|it| is_cluster(&it));
+        let Some(spec) = request.objects.iter().find(names_cluster) else { return Ok(None) };
+        let file = ClusterFile::new(path, &api::object_spec_from(spec)?)?;
+        let (old, revision) = match stored(client, &file.name).await {
+            Err(failure) if failure.exit == report::NOT_FOUND => return Ok(None),
+            found => found?,
+        };
+        requirements(&file, &old.cluster)?;
+        Self::checked(file, old, revision, client).await.map(Some)
+    }
+
+    async fn checked(
+        file: ClusterFile,
+        old: ClusterFile,
+        revision: u64,
+        client: &Client,
+    ) -> Result<Self, Failure> {
         let from = &file.cluster.access.from;
         for lost in old.cluster.access.from.iter().filter(|old| !from.iter().any(|it| it.contains(*old))) {
             report::warn(&format!(
@@ -104,7 +136,6 @@ impl ClusterUpdate {
                 return Err(failure.remedy("replace or destroy that member first; nothing was changed"));
             }
         }
-        file.resolve().await?;
         Ok(Self { file, revision, changes_hosts, old: old.cluster })
     }
 
@@ -114,35 +145,28 @@ impl ClusterUpdate {
         }
         let applied = diagnosis::reads::object(client, &self.file.apply_set(), true).await?.committed_at_ms;
         let secrets =
-            client.call(async |it| it.secrets().list(api::proto::ListSecretsRequest {}).await).await?.secrets;
+            client.call(async |it| it.secrets().list(pb::ListSecretsRequest {}).await).await?.secrets;
         Ok(secrets.iter().any(|it| it.name.starts_with("cluster.file.") && it.set_ms > applied))
     }
 
-    /// Does what the managers cannot do themselves. Call it after the plan has succeeded.
-    pub(crate) async fn prepare(&self, client: &Client, yes: bool) -> Result<(), Failure> {
+    /// Meets the change's requirements. Call it after the plan has succeeded. Returns the field `confirm` of the request.
+    pub(crate) async fn prepare(&self, client: &Client, yes: bool) -> Result<Vec<String>, Failure> {
         let ClusterFile { name, cluster, .. } = &self.file;
-        if cluster.control_plane.size.min() == 1 && self.old.control_plane.size.min() > 1 {
-            confirm(
-                yes,
-                "With one control-plane machine, the loss of that machine is the loss of the cluster",
-                name,
-            )
-            .await?;
-        }
-        if cluster.access.ssh_key != self.old.access.ssh_key {
-            // A wrong key would lock the operator out of every new machine.
-            self.file.logins().check_key(&self.file.public_key()?).await?;
-            let mut record = Record::load(name)?;
-            record.identities.retain(|it| !self.file.identities().contains(it));
-            record.identities.splice(0..0, self.file.identities());
-            record.enter(name, record.phase)?;
-        }
+        let required = requirements(&self.file, &self.old)?;
         let backups = cluster.backups.as_ref();
-        if backups.map(location) != self.old.backups.as_ref().map(location) {
-            credentials::check_storage(name, backups).await?;
-            credentials::store_access_key(client, backups).await?;
-            if backups.is_some() {
-                report::note(&credentials::save_key(client, name).await?);
+        // Consents and checks come first in this order, so a refusal leaves the cluster as it is.
+        for requirement in &required {
+            match requirement {
+                Requirement::SingleControlPlane | Requirement::RemoveBackupStorage => {
+                    confirm(yes, &format!("This changes cluster `{name}`: {}", requirement.reason()), name)
+                        .await?;
+                }
+                Requirement::SshKeyChecked => self.adopt_ssh_key().await?,
+                // That restarts the plugins, so it is done last.
+                Requirement::HostsDistributed => {}
+                Requirement::BackupStorageChecked => self.check_backup_storage(client).await?,
+                Requirement::AccessKeyStored => credentials::store_access_key(client, backups).await?,
+                Requirement::BackupKeySaved => report::note(&credentials::save_key(client, name).await?),
             }
         }
         self.file.prepare().await?;
@@ -155,34 +179,51 @@ impl ClusterUpdate {
                 ));
             }
         }
+        let confirmed = required.into_iter().filter(|it| it.confirmed_by() != ConfirmedBy::State);
+        Ok(confirmed.map(|it| it.code().to_owned()).collect())
+    }
+
+    async fn adopt_ssh_key(&self) -> Result<(), Failure> {
+        let file = &self.file;
+        let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.public_key(), Ok)?;
+        file.logins().check_key(&key).await?;
+        let mut record = Record::load(&file.name)?;
+        record.identities.retain(|it| !file.identities().contains(it));
+        record.identities.splice(0..0, file.identities());
+        record.enter(&file.name, record.phase)
+    }
+
+    async fn check_backup_storage(&self, client: &Client) -> Result<(), Failure> {
+        let file = &self.file;
+        let spec = file.cluster.backups.as_ref();
+        credentials::check_storage(&file.name, spec).await?;
+        let Some(BackupLocation::Directory(directory)) = spec.map(|it| &it.to) else { return Ok(()) };
+        // That provider mounts the host's directory into the machines that this change creates.
+        if file.kind() == "docker" {
+            return Ok(());
+        }
+        let cannot_check = |it: Failure| Failure {
+            what: format!("Backups.To: cannot check {directory} on the control-plane machines: {}", it.what),
+            ..it
+        };
+        let machines = members::of_group(client, &file.control_plane()).await?;
+        let mut logins = file.logins();
+        // The machines still have the old key if this change replaces it.
+        logins.identities.extend(Record::load(&file.name)?.identities);
+        logins.first_reachable(&machines).await.map_err(cannot_check)?;
+        for machine in &machines {
+            let output =
+                match async { logins.remote(machine, None)?.run(&Durability::script(directory)).await }.await
+                {
+                    // A dead machine must not keep the others from getting a storage.
+                    Err(failure) if failure.exit == report::UNREACHABLE => continue,
+                    result => result.map_err(cannot_check)?,
+                };
+            if Durability::parse(&output) != Some(Durability::Mounted) {
+                let why = format!("on `{}`, it is on the machine's own disk or in its memory", machine.id);
+                return Err(lost_with_machine(directory, &why));
+            }
+        }
         Ok(())
     }
-}
-
-/// A change of these would cut the new machines off from the old ones.
-fn fixed_fields(cluster: &Cluster, had_controller: bool) -> Vec<(&'static str, String)> {
-    let provider = &cluster.provider;
-    let is_tuning =
-        |key: &str| ["rate-limit", "listing-lag", "listing-interval", "abandon-after"].contains(&key);
-    let options = provider
-        .options
-        .iter()
-        .filter(|(key, _)| !is_tuning(key))
-        .map(|(key, value)| format!("{key}={value}"));
-    let mut fields = vec![
-        ("the orchestrator", if cluster.is_kubernetes() { "Kubernetes" } else { "Swarm" }.to_owned()),
-        ("Provider.Plugin", provider.plugin.to_string()),
-        ("Provider.Location", provider.location.clone().unwrap_or_default()),
-        ("Provider.Options", Vec::from_iter(options).join(", ")),
-        ("Provider.Network", provider.network().to_string()),
-    ];
-    fields.extend(cluster.orchestrator.ranges().into_iter().map(|(name, it)| (name, it.to_string())));
-    if let blueprint::Orchestrator::Kubernetes { has_cni, .. } = cluster.orchestrator {
-        fields.push(("Kubernetes.CNI", if has_cni { "flannel" } else { "none" }.to_owned()));
-        fields.push((
-            "Kubernetes.CloudController",
-            cluster.cloud_controller.unwrap_or(had_controller).to_string(),
-        ));
-    }
-    fields
 }

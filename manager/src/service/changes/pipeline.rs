@@ -23,12 +23,13 @@ impl Service {
     /// Unless it `asks_plugins`, the specs reach no plugin. Plugins evaluate what they validate, which a viewer must not cause.
     pub(crate) async fn plan_changes(
         &self,
-        set: ChangeSet,
+        mut set: ChangeSet,
         asks_plugins: bool,
     ) -> Result<pb::ObjectsPlan, Error> {
         if asks_plugins {
             self.refresh_volumes_for(&set).await;
         }
+        set.assume_requirements_met();
         let (before, written) =
             (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
         queue::take_turn_if(reads_large_specs(&before.state, &set)).await?;
@@ -114,6 +115,10 @@ impl Service {
         mut set: ChangeSet,
         asks_plugins: bool,
     ) -> Result<Checked, Error> {
+        // Earlier levels neither check nor store confirmations.
+        if before.state.level < 5 {
+            set.objects.iter_mut().for_each(|it| it.confirmed.clear());
+        }
         let (renames, warnings) = renames::select(&before.state, &set)?;
         let stored = with_renames(before, &renames).await?;
         let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);

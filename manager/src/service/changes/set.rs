@@ -7,7 +7,9 @@ use api::{Code, Error, proto as pb};
 use model::command::{Declaration, GroupVersion, Origin};
 use model::limits::MAX_NOTE;
 use model::objects::change::{ObjectDeclaration, PruneRequest};
+use model::objects::cluster::{ConfirmedBy, Requirement, is_cluster};
 use model::objects::takeover::Renames;
+use model::problem::excerpt;
 use model::{Change, GroupId, ObjectKey, Revision, State};
 use raft::Published;
 
@@ -73,6 +75,13 @@ impl ChangeSet {
         groups.chain(self.objects.iter().map(|it| it.spec.key.clone())).collect()
     }
 
+    /// A plan lists what a change of a cluster requires, and only its apply has to meet that.
+    pub(super) fn assume_requirements_met(&mut self) {
+        for object in self.objects.iter_mut().filter(|it| is_cluster(&it.spec.key)) {
+            object.confirmed.extend(Requirement::ALL);
+        }
+    }
+
     /// A repeated request would fail the conditions because of its own effect. The state machine repeats its first answer.
     pub(super) fn drop_conditions(&mut self) {
         (self.if_plan, self.if_pruned) = (None, None);
@@ -126,7 +135,24 @@ impl Checked {
     }
 }
 
+/// Parses the field `confirm` of a request, whose sender can speak for these parties.
+pub(crate) fn confirmations(
+    codes: &[String],
+    parties: &[ConfirmedBy],
+) -> Result<BTreeSet<Requirement>, Error> {
+    let allowed = || Requirement::ALL.into_iter().filter(|it| parties.contains(&it.confirmed_by()));
+    let parse = |code: &String| {
+        allowed().find(|it| it.code() == code).ok_or_else(|| {
+            let known = Vec::from_iter(allowed().map(Requirement::code)).join(", ");
+            Error::new(Code::Invalid, format!("this request cannot confirm `{}`", excerpt(code)))
+                .remedy(format!("use one of {known}; nothing was changed"))
+        })
+    };
+    codes.iter().map(parse).collect()
+}
+
 fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclaration>, Error> {
+    let confirmed = confirmations(&request.confirm, &[ConfirmedBy::User, ConfirmedBy::Client])?;
     let mut names = BTreeSet::new();
     let declaration = |it: &pb::ObjectSpec| {
         let spec = api::object_spec_from(it)?;
@@ -135,6 +161,7 @@ fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclarati
         }
         Ok(ObjectDeclaration {
             if_revision: request.if_revisions.get(&it.name).copied().or(request.if_revision).map(Revision),
+            confirmed: if is_cluster(&spec.key) { confirmed.clone() } else { BTreeSet::new() },
             spec,
             allow_data_loss: request.allow_data_loss,
             lost_parts: Vec::new(),

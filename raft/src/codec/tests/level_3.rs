@@ -158,6 +158,7 @@ fn changes_of_objects() -> Vec<Change> {
         if_revision: Some(Revision(0)),
         allow_data_loss: true,
         lost_parts: Vec::new(),
+        confirmed: Default::default(),
         repair: false,
     };
     let base = Relations { provides: ["net".to_owned()].into(), ..Relations::default() };

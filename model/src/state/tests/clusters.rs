@@ -1,0 +1,99 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::access::secret::SecretName;
+use crate::objects::change::ObjectDeclaration;
+use crate::objects::cluster::{Backups, Requirement};
+use crate::objects::takeover::Renames;
+use crate::objects::{check, key};
+
+fn control_plane(address_pool: &str) -> Declaration {
+    let mut group = spec("prod-control-plane", Allocation::Size(3));
+    let properties = json!([{"Plugin": "swarm/manager", "Properties": {"AddressPool": address_pool}}]);
+    group.template.flavor.properties = Opaque::from_json(properties.to_string());
+    Declaration::of(group)
+}
+
+fn declare(fields: Value, confirmed: &[Requirement]) -> Change {
+    let mut properties = json!({
+        "Swarm": {},
+        "Provider": {"Plugin": "hetzner", "Location": "nbg1"},
+        "Access": {"SSHKey": "key.pub"},
+    });
+    properties.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let options = json!({"Groups": ["prod-control-plane"]});
+    let (spec, _) = check(key("cluster/prod").unwrap(), properties, options).unwrap();
+    Change::DeclareObjects {
+        objects: vec![ObjectDeclaration { confirmed: confirmed.iter().copied().collect(), ..spec.into() }],
+        groups: vec![control_plane("10.192.0.0/12")],
+        origin: Default::default(),
+        prune: None,
+        renames: Renames::default(),
+    }
+}
+
+fn with_cluster(level: u32) -> Machine {
+    let mut machine = Machine::new();
+    machine.state.level = level;
+    assert_eq!(refusal(&mut machine, declare(json!({}), &[])), "");
+    machine
+}
+
+/// Empty if the change is stored.
+fn refusal(machine: &mut Machine, change: Change) -> String {
+    match machine.apply(change) {
+        Answer::Refused(refusal) => refusal.to_string(),
+        _ => String::new(),
+    }
+}
+
+#[test]
+fn only_a_restore_changes_the_location() {
+    let mut machine = with_cluster(5);
+    let moved = declare(json!({"Provider": {"Plugin": "hetzner", "Location": "fsn1"}}), &Requirement::ALL);
+    assert_eq!(
+        refusal(&mut machine, moved.clone()),
+        "cluster/prod: Provider.Location cannot change from `nbg1` to `fsn1`"
+    );
+    machine.state.begin_rebuild(&"prod-control-plane".into(), &key("resource/prod").unwrap(), &|_| false);
+    assert_eq!(refusal(&mut machine, moved), "");
+}
+
+#[test]
+fn a_bucket_needs_a_check_an_access_key_and_a_saved_backup_key() {
+    let mut machine = with_cluster(5);
+    let bucket = json!({"Backups": {"To": "s3://bucket"}});
+    assert!(refusal(&mut machine, declare(bucket.clone(), &[])).contains("has to be checked"));
+    let checked = declare(bucket, &[Requirement::BackupStorageChecked]);
+    assert!(refusal(&mut machine, checked.clone()).contains("needs an access key"));
+    for name in Backups::ACCESS_KEY_SECRETS {
+        machine.apply(Change::SetSecret { name: SecretName::new(name), value: Secret::new(&b"dummy"[..]) });
+    }
+    for export in [false, true] {
+        assert!(refusal(&mut machine, checked.clone()).contains("has not been saved"));
+        machine.apply(Change::UseBackupKey { key: Secret::new(&[1; 32][..]), export });
+    }
+    assert_eq!(refusal(&mut machine, checked), "");
+    let none = json!({"Backups": "none"});
+    assert!(refusal(&mut machine, declare(none.clone(), &[])).contains("remove-backup-storage"));
+    assert_eq!(refusal(&mut machine, declare(none, &[Requirement::RemoveBackupStorage])), "");
+}
+
+#[test]
+fn the_unchanged_file_corrects_a_group_that_level_4_has_let_depart() {
+    let mut machine = with_cluster(4);
+    let departed = Change::Declare { items: vec![control_plane("10.64.0.0/12")] };
+    assert_eq!(refusal(&mut machine, departed.clone()), "");
+    machine.state.level = 5;
+    assert_eq!(refusal(&mut machine, declare(json!({}), &[])), "");
+    assert!(refusal(&mut machine, departed).contains("Swarm.AddressPool cannot change"));
+}
+
+#[test]
+fn a_cluster_cannot_be_renamed() {
+    let mut change = declare(json!({}), &[]);
+    if let Change::DeclareObjects { renames, .. } = &mut change {
+        renames.objects.insert(key("cluster/prod").unwrap(), key("cluster/other").unwrap());
+    }
+    assert!(refusal(&mut with_cluster(5), change).contains("cannot be renamed"));
+}
