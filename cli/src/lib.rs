@@ -409,8 +409,10 @@ pub(crate) enum Verb {
 async fn run(cli: Cli) -> Result<u8, Failure> {
     let global = cli.global;
     match cli.verb {
-        // It has to delete its copy after Ctrl-C.
-        Verb::Cluster(verb @ cluster::ClusterVerb::Drill(_)) => cluster::run(verb, &global).await,
+        // After Ctrl-C, a drill has to delete its copy, and a deletion has to start the managers again.
+        Verb::Cluster(verb @ (cluster::ClusterVerb::Drill(_) | cluster::ClusterVerb::Delete(_))) => {
+            cluster::run(verb, &global).await
+        }
         Verb::Cluster(verb) => interruptible(cluster::run(verb, &global)).await,
         Verb::Ssh(args) => interruptible(cluster::shell::ssh(args, &global)).await,
         Verb::Init(args) => init::run(args, &global),

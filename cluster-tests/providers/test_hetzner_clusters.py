@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import subprocess
 import threading
 import time
@@ -240,6 +241,7 @@ def test_another_project_is_not_mistaken_for_that_of_an_unfinished_attempt(front
         assert "Provider has changed" in output and "nbg1" in output
         assert other.changes() == []
 
+        operator.write()
         Operator(other, "b").create()
         with operator.running("delete", "--yes") as process:
             assert process.wait(timeout=180) == 5
@@ -248,6 +250,66 @@ def test_another_project_is_not_mistaken_for_that_of_an_unfinished_attempt(front
         operator.run("delete", "--yes")
         assert not any(other.counts().values())
     assert front.inventory() == before
+
+
+def test_a_cluster_in_another_location_is_another_cluster(front):
+    Operator(front, "b").create()
+    operator = Operator(front)
+    listed = operator.run("delete", "--dry-run")
+    assert re.search(r"prod-control-plane \d+ nbg1 \d+s ago", listed), listed
+    operator.write(Provider={"Location": "hel1"})
+    for verb in ("create", "delete"):
+        output = operator.run(verb, "--yes", succeeds=False)
+        assert "exists in nbg1" in output and "cluster delete" not in output
+    assert front.counts() == ONE_CLUSTER
+
+
+def test_without_managers_the_tags_decide_whether_a_cluster_is_protected(front):
+    Operator(front, "b").create()
+    operator, [seed] = Operator(front), front.cloud.own()
+    assert seed.tags["infrakit.protection"] == "none"
+    operator.run("delete", "--dry-run")
+    # The managers of 0.5.0 write no tag.
+    del seed.tags["infrakit.protection"]
+    assert "cannot check whether" in operator.run("delete", "--yes", succeeds=False)
+    seed.tags["infrakit.protection"] = "other"
+    assert "is protected" in operator.run("delete", "--yes", succeeds=False)
+    assert front.counts() == ONE_CLUSTER
+    operator.run("delete", "--yes", "--ignore-protection")
+    assert not any(front.counts().values())
+
+
+def test_nothing_is_deleted_while_the_provider_has_locked_a_part(front):
+    operator = Operator(front)
+    operator.create()
+    [seed], [network] = front.cloud.own(), front.resources["networks"].values()
+    for document, number in [(seed.document, seed.number), (network, network["id"])]:
+        document["protection"] = {"delete": True}
+        output = operator.run("delete", "--yes", succeeds=False)
+        assert "own deletion protection" in output and f" {number} (" in output
+        assert front.counts() == ONE_CLUSTER
+        document["protection"] = {}
+
+
+def test_a_deletion_outlasts_an_outage_of_the_api(front):
+    operator = Operator(front)
+    operator.create()
+    with operator.running("delete", "--yes") as process:
+        until("the server is gone", lambda: not front.cloud.own(), timeout=180)
+        front.cloud.faults.gateway = (503, "Service Unavailable")
+        with pytest.raises(subprocess.TimeoutExpired):
+            process.wait(timeout=15)
+        front.cloud.faults.gateway = None
+        assert process.wait(timeout=180) == 0
+    assert not any(front.counts().values())
+
+
+def test_a_server_that_has_lost_its_label_is_named(front):
+    operator = Operator(front)
+    operator.create()
+    [seed] = front.cloud.own()
+    del seed.tags["infrakit.part-of"]
+    assert f"still used by the servers {seed.number}" in operator.run("delete", "--yes", "--timeout=15s", succeeds=False)
 
 
 def test_a_namesake_that_appears_during_the_deletion_is_not_deleted(front):

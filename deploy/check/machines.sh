@@ -89,6 +89,9 @@ suite_cluster_disasters() {
     cluster_trials hetzner swarm 3+2 local-backups restore recover named-survivor new-program delete
     cluster_trials hetzner kubernetes 3+2 restore recover new-program delete
     cluster_trials hetzner swarm 1+1 backups roll-back undelete delete
+    cluster_trials hetzner swarm 1+0 interrupted-delete restore-with-data delete
+    cluster_trials ssh swarm 1+0 restore-with-data delete
+    cluster_trials hetzner kubernetes 1+0 restore-with-data delete
     cluster_trials aws kubernetes 1+1 roll-back large-backup delete
 }
 

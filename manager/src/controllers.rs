@@ -17,6 +17,7 @@ mod inherited;
 mod inventory;
 mod observer;
 mod pool;
+mod protection;
 pub(crate) mod prune;
 pub(crate) mod registry;
 mod resource;

@@ -27,6 +27,7 @@ mod object_resize;
 mod object_state;
 mod objects;
 mod order;
+mod protection;
 mod prune;
 mod rebuild;
 mod records;
@@ -73,7 +74,9 @@ pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecor
 pub use groups::Groups;
 pub use invariants::Broken;
 pub use object_state::{ObjectRevision, ObjectState};
+pub use protection::{GroupProtection, ProtectionTag};
 pub use prune::PruneStep;
+pub use rebuild::Rebuild;
 pub use records::{BackupKey, FormerSecret, Prune, StoredSecret, Variable};
 pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};

@@ -40,6 +40,12 @@ pub const QUORUM: &str = "infrakit.quorum";
 /// `true` on an instance whose volumes stay on the machine when the instance is destroyed, such as a host that `ssh` resets.
 pub const KEEPS_VOLUMES: &str = "infrakit.keeps-volumes";
 
+/// On the machines of a `cluster`: a [`ProtectionTag`](crate::state::ProtectionTag). It is no part of a template.
+pub const PROTECTION: &str = "infrakit.protection";
+
+/// Set by a plugin on an instance that its provider refuses to delete, because a user has locked it there.
+pub const LOCKED: &str = "infrakit.locked";
+
 /// Set by a plugin on an instance that its provider is about to take away. The managers drain and replace the instance.
 pub const INTERRUPTED: &str = "infrakit.interrupted";
 

@@ -7,14 +7,19 @@ mod checks;
 mod create;
 mod delete;
 mod drill;
+mod fencing;
 mod growth;
 mod handover;
 mod init;
 mod local_backup;
 mod login;
+mod managers;
+mod old_machines;
+mod protection;
 mod recover;
 mod repair;
 mod restore;
+mod restore_steps;
 mod seed;
 mod session;
 pub(crate) mod shell;
@@ -56,8 +61,10 @@ pub(crate) enum ClusterVerb {
     Backups(Source),
     /// Rebuild a cluster from a backup, after the loss of its whole control plane
     ///
-    /// Verifies the backup, destroys what remains of the control plane, and creates a new one with the backup's data.
-    /// Surviving workers and volumes stay. If it fails or is interrupted, run it again.
+    /// Verifies the backup, creates and reaches a new control-plane machine, and only then destroys what remains of the old
+    /// control plane. Workers and their volumes stay. An old machine that holds volumes is stopped and kept. On `ssh`
+    /// without a spare host, the old hosts are reset first, and keep their volumes. If the command fails or is interrupted,
+    /// run it again.
     Restore(restore::RestoreArgs),
     /// Repair a cluster that has lost its quorum, from one surviving control-plane machine
     ///
@@ -85,7 +92,8 @@ pub(crate) enum ClusterVerb {
     /// Delete a cluster with its machines and its network
     ///
     /// Lists what will be deleted, and asks for the cluster's name. The command needs only the provider's credentials, so it
-    /// also deletes a dead or half-created cluster. If it is interrupted, run it again.
+    /// also deletes a dead or half-created cluster. It refuses while anything in the cluster is protected. The data on the
+    /// machines' disks is lost, except on the hosts of `ssh`. If the command is interrupted, the managers start again.
     Delete(delete::DeleteArgs),
     /// Renew the credentials and the address that kubectl or Docker uses; they start this command
     #[command(hide = true)]

@@ -150,16 +150,22 @@ def local_backups(cluster):
 def roll_back(cluster):
     """Restores over a running cluster, and kills the command after each of its steps."""
     ensure_backups(cluster)
+    cluster.ensure_database()
     kept, name = plant(cluster), back_up(cluster)["name"]
     lost, workers, old = plant(cluster), cluster.identities(POOL), cluster.identities(CONTROL_PLANE)
     discarded = back_up(cluster)["name"]
     restoring = command(cluster, "restore", "--yes", "--force", f"--from={name}")
-    steps = ["deleting", "creating the first machine", "created the first", "uploading the backup", "has the state"]
+    steps = ["creating the first machine", "created the first", "uploading the backup", "has the state"]
+    # Without a spare host, the old control plane has to go first.
+    steps.insert(0 if cluster.provider == "ssh" else 3, "deleting")
     for step in steps:
         with LAPTOP.running(*restoring) as process:
             until(step, lambda step=step, process=process: step in "".join(process.lines) or process.poll() is not None, interval=0.05)
             check(process.poll() is None, f"the restore has ended before: {step}")
             process.kill()
+        if step == "uploading the backup" and cluster.provider != "ssh":
+            check(old <= cluster.identities(), "the old control plane has gone before its successor was ready")
+            check_marks(cluster, lost)
         if step == "created the first":
             check("is unfinished" in LAPTOP.show(*cluster.creation, succeeds=False), "a creation would lose the data")
     restored = LAPTOP.show(*restoring)
@@ -171,9 +177,45 @@ def roll_back(cluster):
     return f"restored through {len(steps)} kills, and the workers have stayed"
 
 
+def restore_with_data(cluster):
+    """A control-plane machine holds a database, and a protected worker with a volume is newer than the backup."""
+    ensure_backups(cluster)
+    holder, original = cluster.servers(CONTROL_PLANE)[0], cluster.read()
+    cluster.databases.ensure("certificates", holder)
+    name = back_up(cluster)["name"]
+    spec = original | {"Workers": original["Workers"] | {"late": original["ControlPlane"] | {"Size": 1}}}
+    if cluster.provider == "ssh":
+        spec["Provider"] = spec["Provider"] | {"Hosts": cluster.hosts(len(spec["Provider"]["Hosts"]) + 1)}
+    cluster.apply(spec)
+    [late] = cluster.servers("late")
+    cluster.databases.ensure("late", late)
+    cluster.infrakit("instance", "protect", cluster.member(late))
+
+    output = LAPTOP.show(*command(cluster, "restore", "--yes", "--force", f"--from={name}"))
+    database = cluster.databases["certificates"]
+    check(database.name in output and "last backup is" in output, "the plan does not name the volume, or no last backup was taken")
+    cluster.databases.check()
+    # The backup has neither the worker's node nor its workload.
+    cluster.databases.pin(cluster.databases["late"], late)
+    check("is protected" in LAPTOP.show(*cluster.deletion, succeeds=False), "the worker has lost its protection")
+    cluster.infrakit("instance", "unprotect", cluster.member(late))
+    if cluster.provider != "ssh":
+        retired = re.search(r"to retire: (\S+)", output)[1]
+        active = on(holder, "systemctl is-active infrakit kubelet; docker node ls -q 2>/dev/null", codes=range(256)).split()
+        check(set(active) == {"inactive"}, f"the retired machine still runs the old cluster: {active}")
+        LAPTOP.show("infrakit", "--host", cluster.name, "instance", "destroy", retired, "--yes", succeeds=False)
+        cluster.databases.give_up("certificates")
+        cluster.infrakit("instance", "destroy", retired, "--yes", "--allow-data-loss")
+    elif cluster.is_kubernetes:
+        cluster.databases.pin(database, holder)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    return "the old control plane's volume has stayed, and the newer worker has joined again"
+
+
 def undelete(cluster):
     ensure_backups(cluster)
     kept, name = plant(cluster), back_up(cluster)["name"]
+    cluster.databases.give_up()
     LAPTOP.show(*cluster.deletion)
     read_only = f"INFRAKIT_BACKUP_ACCESS_KEY_ID={storage.READ_ONLY_KEY_ID}"
     restored = LAPTOP.show("env", read_only, *command(cluster, "restore", "--yes", f"--from={name}"))

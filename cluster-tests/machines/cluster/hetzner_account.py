@@ -2,6 +2,7 @@
 
 from ipaddress import ip_network
 
+from cloud import Refusal
 from front_account import FrontAccount
 from fronts.hetzner_project import HetznerProject
 from topology import Listener, Rule, metadata_files, public_address
@@ -9,6 +10,16 @@ from vendor_controllers import HetznerController
 
 
 class Account(FrontAccount, HetznerProject):
+    is_read_only = False
+
+    def refuse_changes(self, is_read_only):
+        self.is_read_only = is_read_only
+
+    def admit(self, request):
+        super().admit(request)
+        if self.is_read_only and self.is_change(request):
+            raise Refusal("read-only", "the token is read-only")
+
     def public_address(self, number):
         return public_address(number)
 

@@ -8,8 +8,8 @@ import time
 from collections import Counter
 
 from laptops import LAPTOP
-from subject import ACCOUNT, Cluster
-from support import check, say
+from subject import ACCOUNT, CONTROL_PLANE, Cluster, on
+from support import check, say, until
 
 HAND_OVER = "handing over"
 TIMEOUT = 1800
@@ -99,3 +99,27 @@ def kills(cluster, points=30):
         f"seed {seed}: {creating}, {creating.at_hand_over()} times at the hand-over; {deleting}; {whole} whole and {partial} half-created "
         "clusters, no duplicate, nothing left, and the second cluster untouched"
     )
+
+
+def interrupted_delete(cluster):
+    """The provider refuses every change, so each signal arrives while the managers are stopped and no machine has gone."""
+    check(cluster.provider == "hetzner", "this trial needs the provider hetzner")
+    cluster.ensure()
+    before = cluster.identities()
+
+    def managers():
+        return {on(it, "systemctl is-active infrakit", codes=range(9)).strip() for it in cluster.servers(CONTROL_PLANE)}
+
+    ACCOUNT.refuse_changes(True)
+    check("read and write" in LAPTOP.show("infrakit", "cluster", "update-credentials", cluster.file, succeeds=False), "it is read-only")
+    for number, seconds in [(signal.SIGINT, 15), (signal.SIGTERM, 15), (signal.SIGKILL, 120)]:
+        with LAPTOP.running(*cluster.deletion) as process:
+            until("the deletion begins", lambda process=process: "deleting" in "".join(process.lines), 120, 0.1)
+            check(managers() == {"inactive"}, "the managers still run")
+            os.killpg(process.pid, number)
+            process.wait(120)
+        until(f"the managers run after {number.name}", lambda: managers() == {"active"}, seconds)
+        until("the cluster is whole", cluster.check_whole, 180, 3)
+    ACCOUNT.refuse_changes(False)
+    check(cluster.identities() == before, "a machine has changed")
+    return "the managers run again after SIGINT, SIGTERM and SIGKILL"

@@ -16,6 +16,7 @@ ERRORS = {
     "locked": (423, "locked"),
     "quota": (403, "resource_limit_exceeded"),
     "capacity": (412, "resource_unavailable"),
+    "read-only": (403, "token_readonly"),
     "throttled": (429, "rate_limit_exceeded"),
     "unauthorized": (401, "unauthorized"),
 }
@@ -81,6 +82,7 @@ class Hetzner(Front):
             "status": "off" if is_built else STATUS[machine.state],
             "volumes": machine.document.get("volumes", []),
             "labels": machine.tags or {},
+            "protection": dict.fromkeys(("delete", "rebuild"), bool(machine.document.get("protection"))),
             "location": {"id": 1, "name": "fsn1"},
             "private_net": [{"network": 1, "ip": machine.address, "alias_ips": [], "mac_address": "86:00:ff:2a:7d:e1"}],
             "public_net": {"ipv4": None, "ipv6": address | {"ip": "2001:db8::/64"}, "floating_ips": []},

@@ -4,6 +4,7 @@ mod each_manager;
 pub mod finding;
 mod leftovers;
 mod owners;
+mod provider_outage;
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use crate::phrases::{describe_outage, describe_strays, remedy_for_outage, remedy
 use crate::reads;
 use finding::{bad, good, of_check, of_flavors, reported, warning};
 use owners::Owners;
+use provider_outage::ProviderOutage;
 
 /// The timeout of each call that a check makes.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,15 +24,19 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn diagnose(client: &Client, status: &pb::ClusterStatus, with_plugins: bool) -> Vec<Finding> {
     let (client, mut findings) = (&client.clone().with_deadline(CALL_TIMEOUT), Vec::new());
     managers(status, &mut findings);
+    let mut provider_outage = None;
     if status.outage.is_none() {
         let objects = reads::objects(client, "").await;
         let owners = Owners::read(client, &status.groups, objects.as_deref().unwrap_or_default()).await;
-        groups(status, &owners, &mut findings);
+        provider_outage = ProviderOutage::find(&status.groups, objects.as_deref().unwrap_or_default());
+        groups(status, &owners, provider_outage.as_ref(), &mut findings);
         findings.extend(flavors(client).await);
-        findings.extend(of_check("the objects other than groups", objects.map(|it| stalled_objects(&it))));
+        let stalled = objects.map(|it| stalled_objects(&it, provider_outage.as_ref()));
+        findings.extend(of_check("the objects other than groups", stalled));
         findings.extend(leftovers::find(client, status).await);
     }
-    each_manager::check(client, status, with_plugins, &mut findings).await;
+    let reported_plugin = provider_outage.as_ref().map(|it| it.plugin.as_str());
+    each_manager::check(client, status, with_plugins, reported_plugin, &mut findings).await;
     findings
 }
 
@@ -131,12 +137,20 @@ fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Finding>) {
+fn groups(
+    status: &pb::ClusterStatus,
+    owners: &Owners,
+    provider_outage: Option<&ProviderOutage>,
+    findings: &mut Vec<Finding>,
+) {
     // Owned groups are parts of other objects.
     let declared = status.groups.iter().filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
     let converged = declared.clone().filter(|group| group.converged).count();
     findings.push(good(format!("{converged} of {} groups have converged", declared.count())));
-    for group in &status.groups {
+    findings.extend(provider_outage.map(ProviderOutage::finding));
+    for group in
+        status.groups.iter().filter(|group| !provider_outage.is_some_and(|it| it.explains_group(group)))
+    {
         let owner = owners.of(&group.id);
         let subject = owner.map_or_else(|| format!("group `{}`", group.id), |it| it.subject.clone());
         let about_owner = |message: &str| {
@@ -187,9 +201,11 @@ fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Findin
     }
 }
 
-fn stalled_objects(objects: &[pb::Object]) -> Vec<Finding> {
+fn stalled_objects(objects: &[pb::Object], provider_outage: Option<&ProviderOutage>) -> Vec<Finding> {
     let finding = |it: &pb::Object| {
-        let stalled = (it.state == "Stalled").then(|| (&it.summary, format!("infrakit why {}", it.name)));
+        let is_explained = provider_outage.is_some_and(|outage| outage.explains_object(it));
+        let stalled = (it.state == "Stalled" && !is_explained)
+            .then(|| (&it.summary, format!("infrakit why {}", it.name)));
         let others = it.conditions.iter().filter(|it| it.is_trouble() && it.r#type != "Stalled");
         let all = stalled.into_iter().chain(others.map(|it| (&it.message, it.next.clone())));
         let troubles =

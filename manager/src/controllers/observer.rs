@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::caught::{DEFECT, caught};
 use super::inherited::Retagger;
+use super::protection::ProtectionTagger;
 use crate::clock::Clock;
 use crate::lease::Lease;
 use crate::task;
@@ -47,6 +48,8 @@ const GAP: Duration = Duration::from_millis(15);
 const MAX_BACKOFF: Duration = Duration::from_secs(20);
 /// A longer declared interval is cut, so that a wrong value cannot stop healing.
 const MAX_MIN_INTERVAL: Duration = Duration::from_secs(300);
+/// The shortest time between two comparisons of all members' protection tags with the state.
+const PROTECTION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The latest listing of one plugin, and the trouble with it if there is any.
 #[derive(Clone, Default)]
@@ -101,6 +104,8 @@ struct Observer {
 struct Demand {
     /// A listing is needed now.
     poke: Notify,
+    /// A listing has been published.
+    listed: Notify,
     /// The groups that are in motion on this plugin.
     moving: Mutex<BTreeSet<GroupId>>,
     /// The groups that have had nothing to do since the last listing but wait for the next.
@@ -267,6 +272,36 @@ async fn observe<W: World>(
         biased;
         () = follow_events(&plugin, &*deps.world, &latest, &demand) => {}
         () = list_again_and_again(&plugin, &deps, &latest, &demand) => {}
+        () = store_protection(&plugin, &deps, &latest, &demand) => {}
+    }
+}
+
+/// Follows the state as well as the listings, so that `infrakit protect` reaches the provider without waiting for the next listing.
+async fn store_protection<W: World>(
+    plugin: &PluginName,
+    deps: &ObserverDeps<W>,
+    latest: &watch::Sender<Latest>,
+    demand: &Demand,
+) {
+    let mut tagger = ProtectionTagger::default();
+    let mut states = deps.replica.watch_state();
+    loop {
+        let state = states.borrow_and_update().state.clone();
+        let listing = latest.borrow().listing.clone();
+        let Some(listing) = listing.filter(|_| state.cluster_key().is_some()) else {
+            demand.listed.notified().await;
+            continue;
+        };
+        if tagger.correct(plugin, &state, &listing, &*deps.world, &deps.lease).await {
+            continue;
+        }
+        drop((state, listing));
+        tokio::time::sleep(PROTECTION_INTERVAL).await;
+        tokio::select! {
+            biased;
+            () = demand.listed.notified() => {}
+            Ok(()) = states.changed() => {}
+        }
     }
 }
 
@@ -308,6 +343,7 @@ async fn list_again_and_again<W: World>(
                     (latest.listing, latest.trouble) = (Some(Arc::new(listing)), None);
                     latest.interrupted.retain(|_, at| at.elapsed() < SAID_FOR);
                 });
+                demand.listed.notify_one();
                 began + look.min_interval.min(MAX_MIN_INTERVAL)
             }
             Err(ListingError { message, reached_plugin, retry_after, is_throttled }) => {

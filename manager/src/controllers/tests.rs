@@ -6,6 +6,7 @@ mod healing;
 mod health;
 mod in_place;
 mod objects;
+mod protection;
 mod renewal;
 mod rollout;
 

@@ -413,6 +413,27 @@ fn question(kind: CallKind, instance: Option<&InstanceId>) -> Call {
 }
 
 impl World for Tabletop {
+    async fn retag(&self, instance: &model::InstanceRef, tags: &Tags, _: &Lease) -> Result<(), spi::Error> {
+        let id = instance.id.clone();
+        let fate = self.record(Call {
+            at: Instant::now(),
+            kind: CallKind::Label,
+            group: None,
+            slot: None,
+            instance: Some(id.clone()),
+            token: String::new(),
+        });
+        let tags = tags.clone();
+        let outcome = self.carry_out(fate, move |table| {
+            table.instances.iter_mut().filter(|it| it.id == id).for_each(|it| it.tags.extend(tags.clone()));
+            id
+        });
+        match outcome.await {
+            Outcome::Done { .. } => Ok(()),
+            _ => Err(spi::Error::unsure("the tags may not be set")),
+        }
+    }
+
     async fn resolved(&self, mut spec: GroupSpec) -> Result<GroupSpec, String> {
         let image = self.see(|it| it.newest_image).ok_or("the catalog is down")?;
         let properties = &mut spec.template.instance.properties;

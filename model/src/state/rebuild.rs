@@ -3,36 +3,63 @@
 use std::sync::Arc;
 
 use super::State;
+use super::context::Context;
 use super::destroyed::{Destroyed, Tombstone};
-use super::group::Paused;
+use super::group::{GroupState, Paused};
 use crate::command::Actor;
-use crate::ids::{GroupId, InstanceRef, ObjectKey};
+use crate::ids::{Generation, GroupId, InstanceRef, LogId, ObjectKey};
 
 const ACTOR: &str = "the restore, until the first manager runs";
 
+/// What a restore has found at the provider.
+pub struct Rebuild<'a> {
+    pub control_plane: &'a GroupId,
+    /// The machines of the old control plane that still exist, with their generations.
+    pub old_machines: &'a [(InstanceRef, Generation)],
+    /// The object with the cluster's network.
+    pub resources: &'a ObjectKey,
+    pub is_gone: &'a dyn Fn(&InstanceRef) -> bool,
+}
+
+impl GroupState {
+    /// Whether the temporary manager of a restore has this group.
+    pub fn is_paused_for_rebuild(&self) -> bool {
+        self.paused.as_ref().is_some_and(|it| *it.by.0 == *ACTOR)
+    }
+
+    /// Plugins derive names from the generation, and a name may still be in use.
+    fn last_generation(&self) -> Generation {
+        self.roster.values().map(|it| it.generation).fold(self.reserved_generations, Ord::max)
+    }
+}
+
 impl State {
-    /// The caller has destroyed every machine of `control_plane`, and declares that group again. `resources` is the object with
-    /// its network. Everything else is paused: the temporary manager cannot reach the members, and might take them for unhealthy.
-    pub fn begin_rebuild(
-        &mut self,
-        control_plane: &GroupId,
-        resources: &ObjectKey,
-        is_gone: &dyn Fn(&InstanceRef) -> bool,
-    ) {
-        if let Some(old) = self.group(control_plane).cloned() {
-            self.groups.remove(control_plane);
-            self.tombstones.push_back(Tombstone {
-                group: control_plane.clone(),
-                at: self.time,
-                destroyed: Destroyed::default(),
-                reserved_generations: old
-                    .roster
-                    .values()
-                    .map(|it| it.generation)
-                    .fold(old.reserved_generations, Ord::max),
-            });
-        }
+    /// Empties the control plane's group, which the caller declares again and resumes. The old machines are preserved, so that the group
+    /// neither adopts nor destroys them. Everything but the resources is paused: the temporary manager cannot reach the members, and
+    /// might take them for unhealthy. `last` is the backup's last log entry.
+    pub fn begin_rebuild(&mut self, rebuild: &Rebuild<'_>, last: LogId) {
+        let Rebuild { control_plane, old_machines, resources, is_gone } = *rebuild;
         let paused = Paused { since: self.time, by: Actor(ACTOR.into()) };
+        if let Some(old) = self.group(control_plane).cloned() {
+            let context = Context {
+                log: last,
+                at: self.time,
+                said: self.time,
+                by: &paused.by,
+                level: self.level,
+                events: Vec::new(),
+            };
+            let mut group = GroupState::committed(None, &old.spec, false, old.revision, &context);
+            group.apply_set = old.apply_set.clone();
+            group.declared_again = None;
+            group.reserved_generations = old.last_generation();
+            for (instance, generation) in old_machines {
+                group.care.preserved.insert(instance.clone(), self.time);
+                group.volumes.presumed.insert(instance.clone());
+                group.reserved_generations = group.reserved_generations.max(*generation);
+            }
+            self.groups.insert(control_plane.clone(), Arc::new(group));
+        }
         for id in Vec::from_iter(self.groups.keys().cloned()) {
             let is_needed = self.owners.get(&id) == Some(resources);
             let Some(group) = self.groups.get_mut(&id).map(Arc::make_mut) else { continue };
@@ -54,8 +81,37 @@ impl State {
         }
     }
 
-    /// Resumes what [`State::begin_rebuild`] has paused.
-    pub fn end_rebuild(&mut self) {
+    /// Forgets these objects and groups, because none of their specs would work in another location. The caller declares them again.
+    /// Unless `is_empty`, an earlier restore has left instances in the new location, which the new groups have to look for.
+    pub fn forget_for_relocation(&mut self, keys: &[ObjectKey], is_empty: bool) {
+        for key in keys {
+            let object = self.objects.remove(key);
+            self.missing_data = self.missing_data.iter().filter(|it| it.key != *key).cloned().collect();
+            for id in object.iter().flat_map(|it| it.owned.clone()).chain(key.as_group()) {
+                let reserved_generations = self.group(&id).map(|it| it.last_generation());
+                self.owners.remove(&id);
+                self.groups.remove(&id);
+                if let Some(reserved_generations) = reserved_generations.filter(|_| is_empty) {
+                    let destroyed = Destroyed::default();
+                    self.tombstones.push_back(Tombstone {
+                        group: id,
+                        at: self.time,
+                        destroyed,
+                        reserved_generations,
+                    });
+                }
+            }
+        }
+    }
+
+    /// Resumes what [`State::begin_rebuild`] has paused. Of the old control plane, only the machines that `exists` accepts stay preserved.
+    pub fn end_rebuild(&mut self, control_plane: &GroupId, exists: &dyn Fn(&InstanceRef) -> bool) {
+        if let Some(group) = self.groups.get_mut(control_plane).map(Arc::make_mut) {
+            for gone in Vec::from_iter(group.care.preserved.keys().filter(|it| !exists(it)).cloned()) {
+                group.care.preserved.remove(&gone);
+                group.volumes.forget(&gone);
+            }
+        }
         let actor = Actor(ACTOR.into());
         for id in Vec::from_iter(self.groups.keys().cloned()) {
             if let Some(group) = self.groups.get_mut(&id) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use blueprint::CLUSTER_TAG;
@@ -60,6 +61,31 @@ impl Asset {
         self.first_tag([ENTRY_TAG, tags::GROUP].into_iter().chain(CLAIM_TAGS))
     }
 
+    /// The location, or a zone in it. Empty if the provider reports none.
+    pub(super) fn zone(&self) -> String {
+        spi::Location::of(&self.instance).zone
+    }
+
+    /// When a flavor prepared the machine, in milliseconds since the Unix epoch.
+    pub(super) fn created_ms(&self) -> Option<u64> {
+        let of_swarm = self.tag("infrakit_link_created").parse::<jiff::Timestamp>().ok();
+        let seconds = of_swarm.map(jiff::Timestamp::as_second);
+        let seconds = seconds.or_else(|| self.tag("infrakit.kubernetes.created").parse().ok())?;
+        u64::try_from(seconds).ok()?.checked_mul(1000)
+    }
+
+    /// The lineage of the managers that have created it.
+    pub(super) fn lineage(&self) -> Option<u32> {
+        tags::lineage_of(self.tag(tags::INTENT))
+    }
+
+    #[cfg(test)]
+    pub(super) fn example(id: &str, tags: &[(&str, &str)]) -> Self {
+        let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let instance = Description { id: id.into(), logical_id: None, tags, properties: None, state: None };
+        Self { plugin: PluginName::new("cloud"), instance, holds_data: false }
+    }
+
     /// A Service's load balancer has the owner of its network.
     fn of_service(resource: ServiceResource, network: &Self) -> Self {
         let tags = Tags::from([
@@ -90,8 +116,9 @@ fn without_flag_advice(message: &str) -> String {
     }
 }
 
-/// Repeats a listing that is slow or has failed.
-async fn listing<T, F>(what: &str, list: impl Fn() -> F) -> Result<T, Failure>
+/// Repeats a listing that is slow or has failed. Wrong credentials have to fail quickly, but after the provider `has_answered` once, a
+/// failure is probably a short outage.
+async fn listing<T, F>(what: &str, has_answered: bool, list: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, spi::Error>>,
 {
@@ -103,7 +130,7 @@ where
         };
         let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
             || error.message.contains(spi::STILL_RUNNING);
-        failures += u32::from(!is_slow);
+        failures += u32::from(!is_slow && !has_answered);
         if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
             return Err(Failure::new(format!("cannot list {what}")).cause(without_flag_advice(&error.message)).remedy(
                 "check your access to the provider, its credentials and Provider.Location, and run the command again",
@@ -128,6 +155,7 @@ pub(super) struct Account {
     services: Option<Box<dyn ServiceResources>>,
     /// By the ID of their network.
     service_listings: Memo<Vec<ServiceResource>>,
+    has_answered: AtomicBool,
     _served: Served,
     _directory: TempDir,
 }
@@ -173,6 +201,7 @@ impl Account {
             owners: BTreeSet::new(),
             services,
             service_listings: Memo::new(SERVICE_LISTING_INTERVAL),
+            has_answered: AtomicBool::new(false),
             _served: served,
             _directory: directory,
         })
@@ -189,7 +218,12 @@ impl Account {
         for (position, asset) in self.list_services(&by_type).await?.into_iter().rev() {
             by_type[position].insert(0, asset);
         }
+        self.has_answered.store(true, Ordering::Relaxed);
         Ok(by_type.into_iter().flatten().collect())
+    }
+
+    fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
     }
 
     fn position(&self, plugin: &str) -> Option<usize> {
@@ -204,7 +238,9 @@ impl Account {
             |it: &&Asset| it.tag(COLLECTION_TAG) == self.name && it.name() == cloud_controller::NETWORK;
         for network in Vec::from_iter(by_type.iter().flatten().filter(is_network)) {
             let id = &network.instance.id;
-            let fetch = listing("the load balancers of Services", || services.list(id, &machines));
+            let fetch = listing("the load balancers of Services", self.has_answered(), || {
+                services.list(id, &machines)
+            });
             for it in self.service_listings.get_or_fetch(id.as_str(), fetch).await? {
                 found.push((
                     self.position(it.deleted_before).unwrap_or_default(),
@@ -216,7 +252,9 @@ impl Account {
     }
 
     pub(super) async fn machines(&self) -> Result<Vec<Asset>, Failure> {
-        self.list_type(&self.types[0]).await
+        let machines = self.list_type(&self.types[0]).await?;
+        self.has_answered.store(true, Ordering::Relaxed);
+        Ok(machines)
     }
 
     pub(super) fn control_plane_in(&self, assets: &[Asset]) -> Vec<Description> {
@@ -252,7 +290,9 @@ impl Account {
 
     async fn list_type(&self, (plugin, holds_data): &(PluginName, bool)) -> Result<Vec<Asset>, Failure> {
         let instances = self.plugin.instances(plugin.subtype());
-        let all = listing(&format!("`{plugin}`"), || instances.describe(&self.query, true)).await?;
+        let all =
+            listing(&format!("`{plugin}`"), self.has_answered(), || instances.describe(&self.query, true))
+                .await?;
         let assets = all.into_iter().map(|instance| Asset {
             plugin: plugin.clone(),
             instance,

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::account::{Account, Asset, POLL_INTERVAL, summary};
 use super::handover::{self, Seed};
 use super::local_backup::LocalBackup;
+use super::restore_steps::{self, Restore};
 use super::session::{self, Session};
 use super::source::Source;
 use super::teardown;
@@ -47,7 +48,7 @@ pub(super) struct Creation {
     pub(super) account: Account,
     pub(super) record: Record,
     /// A restore is a creation that starts from this.
-    pub(super) backup: Option<LocalBackup>,
+    pub(super) restore: Option<Restore>,
     pub(super) until: Instant,
     pub(super) steps: Steps,
 }
@@ -89,7 +90,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
         (Start::Again, _) => record.enter(&file.name, Phase::Discarding)?,
         (Start::Continue, _) => {}
     }
-    Creation { file, account, record, backup: None, until: Instant::now() + timeout, steps: Steps::new() }
+    Creation { file, account, record, restore: None, until: Instant::now() + timeout, steps: Steps::new() }
         .run(declared, global)
         .await
 }
@@ -173,7 +174,12 @@ async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> 
             None => (&record.id, machines.iter().map(|it| it.owner().to_owned()).collect()),
             Some(_) => (
                 &record.seed,
-                account.control_plane_in(&machines).iter().map(|it| it.id.to_string()).collect(),
+                account
+                    .control_plane_in(&machines)
+                    .iter()
+                    .map(|it| it.id.to_string())
+                    .filter(|it| !record.replaces.contains(it))
+                    .collect(),
             ),
         };
         match all.iter().filter(|it| *it != own).min() {
@@ -198,8 +204,8 @@ impl Creation {
                 return Err(Failure::new("interrupted").remedy(self.next_steps()).exit(report::INTERRUPTED));
             }
         };
-        if let Some(backup) = &self.backup {
-            self.steps.done(&format!("restored {}", backup.name));
+        if let Some(restore) = &self.restore {
+            self.steps.done(&format!("restored {}", restore.backup.name));
         }
         drop(self.steps);
         output::done(
@@ -219,7 +225,7 @@ impl Creation {
         if let (Phase::Absent | Phase::Creating, Some(declared)) = (self.record.phase, declared) {
             self.steps.waits("preparing", "an image is built only once, and takes minutes");
             self.file.prepare().await?;
-            self.record.seed = seed::create(
+            let seed = seed::create(
                 &self.file,
                 declared,
                 &self.account,
@@ -228,6 +234,10 @@ impl Creation {
                 &mut self.steps,
             )
             .await?;
+            if self.restore.is_some() {
+                restore_steps::check_is_own_seed(&self.account, &self.record, &seed).await?;
+            }
+            self.record.seed = seed;
             self.record.enter(&self.file.name, Phase::Seeded)?;
             self.steps.done(&format!("created the first machine, instance {}", self.record.seed));
         }
@@ -240,7 +250,7 @@ impl Creation {
             self.discard().await?;
             return Err(failure);
         }
-        let Self { file, account, record, backup, until, steps } = self;
+        let Self { file, account, record, restore, until, steps } = self;
         let mut machines = account.machines().await?;
         machines.retain(|it| it.owner() == record.id);
         machines.sort_by_key(|it| it.instance.id.as_str() != record.seed);
@@ -253,9 +263,11 @@ impl Creation {
                 file.path
             ));
         }
-        if let Some(backup) = backup {
-            repair::reconnect_workers(file, &machines, &record.seed, &backup.managers.state).await;
+        if restore.is_some() {
+            let lineage = session.client.status().await?.lineage;
+            repair::reconnect_workers(file, &machines, &record.seed, lineage).await?;
         }
+        restore_steps::protect_again(file, &session, record).await?;
         // The data is back, so a later restore is a new one.
         if record.restores.take().is_some() {
             record.enter(&file.name, Phase::Running)?;
@@ -266,6 +278,14 @@ impl Creation {
             credentials::save_key(&session.client, &file.name).await?;
         }
         growth::follow(&session.client, &file.control_plane(), *until, steps).await?;
+        restore_steps::protect_again(file, &session, record).await?;
+        for member in std::mem::take(&mut record.protected_members) {
+            report::warn(&format!("{member} was protected, and is no member of the restored cluster"));
+        }
+        // At another provider, a new machine may have the address of an old one, but not its volumes.
+        if file.blueprint.features().hosts && !file.cluster.is_kubernetes() {
+            session.remote.run(&repair::script(file, "restore_labels")).await?;
+        }
         // The operator needs these to examine a failed test.
         let commands = session.save_all(file, record).await?;
         let tested = growth::run_test_workload(file, &session.remote, steps).await;
@@ -285,7 +305,7 @@ impl Creation {
                     }
                 }
                 // The restore has succeeded, and a script that repeated it would destroy the new control plane.
-                Err(failure) if backup.is_some() => report::warn(&format!(
+                Err(failure) if restore.is_some() => report::warn(&format!(
                     "cannot back up the restored cluster, so the latest backup may have other data: {}; repair the storage, and run `infrakit cluster backup {}`",
                     failure.cause, file.path
                 )),
@@ -312,7 +332,7 @@ impl Creation {
 
     /// Returns why this creation has to be discarded, if it has.
     async fn boot_seed(&mut self) -> Result<Option<Failure>, Failure> {
-        let Self { file, account, record, backup, until, steps } = self;
+        let Self { file, account, record, restore, until, steps } = self;
         let start = async {
             let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
             if seed.is_unusable().await? {
@@ -323,8 +343,10 @@ impl Creation {
                 return Err(Stop::Discard(failure.remedy("run this command again")));
             }
             seed.check_address()?;
-            if let Some(backup) = backup {
-                seed.load(backup, &account.machines().await?, steps).await?;
+            if let Some(restore) = restore {
+                let mut machines = account.machines().await?;
+                machines.retain(|it| !record.replaces.contains(&it.instance.id.to_string()));
+                seed.load(&restore.backup, &machines, steps).await?;
             }
             seed.start_boot(steps).await?;
             steps.waits(
@@ -342,18 +364,33 @@ impl Creation {
             }
             Ok(())
         };
-        let seed = match tokio::try_join!(start, check) {
+        let mut seed = match tokio::try_join!(start, check) {
             Ok((seed, ())) => seed,
             Err(Stop::Discard(failure)) => return Ok(Some(failure)),
             Err(Stop::Fail(failure)) => return Err(failure),
         };
+        if let Some(restore) = restore {
+            if record.phase == Phase::Seeded && !restore.old.is_empty() {
+                seed.await_installation(*until, steps).await?;
+                restore.fence(file, account, record, *until, steps).await?;
+            }
+            let listed = account.control_plane_in(&account.machines().await?).into_iter().map(|it| it.id);
+            seed.retired = listed.filter(|it| record.replaces.contains(&it.to_string())).collect();
+        }
         record.enter(&file.name, Phase::HandingOver)?;
         seed.hand_over(steps).await?;
         seed.follow(*until, steps).await.map(|()| None)
     }
 
     fn next_steps(&self) -> String {
-        if self.backup.is_some() && self.record.restores.is_none() {
+        if self.restore.as_ref().is_some_and(|it| !it.old.is_empty()) && self.record.destroys.is_none() {
+            return format!(
+                "the old control plane is untouched; run this command again to continue, or give the restore up with `infrakit cluster \
+                 login {}`, and delete its new machine, if any, at the provider",
+                self.file.path
+            );
+        }
+        if self.restore.is_some() && self.record.restores.is_none() {
             return format!(
                 "the data is restored; `infrakit cluster create {}` waits for the remaining machines",
                 self.file.path

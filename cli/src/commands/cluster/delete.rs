@@ -1,42 +1,37 @@
 //! `infrakit cluster delete`. The managers cannot finish their own deletion, so the command stops them and works from the provider's listings.
 
-use std::time::{Duration, Instant};
+use std::cell::OnceCell;
+use std::time::Instant;
 
-use api::Client;
 use clap::Args;
-use futures_util::future::join_all;
-use model::Description;
 use model::objects::cluster::BackupLocation;
+use model::{Description, tags};
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::account::{Account, Asset, summary};
-use super::session::{self, Session};
+use super::managers::ManagersView;
+use super::protection::{self, Scope, Verdict};
 use super::source::Source;
-use super::teardown;
+use super::{fencing, session};
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_spec::file::ClusterFile;
-use crate::commands::cluster_spec::update::stored;
-use crate::commands::{confirm, duration};
+use crate::commands::{confirm, duration, interrupted};
 use crate::global::Global;
 use crate::output;
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 
-/// A booting machine must not start its manager afterwards, so the boot's scripts are ended too.
-const STOP_MANAGER: &str = "systemctl -q disable infrakit-boot; systemctl kill -s KILL infrakit-boot\n\
-    for it in infrakit-plugins infrakit; do systemctl -q disable --now $it; done; :";
-const START_MANAGER: &str = "systemctl -q enable --now --no-block infrakit-boot infrakit-plugins infrakit";
-/// A dead cluster must not delay its deletion for long.
-pub(super) const CONTACT_TIMEOUT: Duration = Duration::from_secs(45);
-
 #[derive(Args)]
 pub(crate) struct DeleteArgs {
     #[command(flatten)]
     source: Source,
-    /// Also delete the cluster's volumes, with their data
+    /// Also delete the cluster's volumes at the provider (block storage), with their data
     #[arg(long)]
     delete_data: bool,
+    /// Delete a cluster whose managers do not answer, although it is protected or may be
+    #[arg(long)]
+    ignore_protection: bool,
     /// Only list what would be deleted
     #[arg(long)]
     dry_run: bool,
@@ -49,11 +44,44 @@ pub(crate) struct DeleteArgs {
 }
 
 pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure> {
-    let (time, file) = (duration(&args.timeout)?, args.source.read().await?);
+    let interrupt = interrupted()?;
+    let mut terminate = signal(SignalKind::terminate())
+        .map_err(|it| Failure::new("cannot install the handler of SIGTERM").cause(it.to_string()))?;
+    let file = OnceCell::new();
+    let stopped = OnceCell::new();
+    let work = async {
+        let read = args.source.read().await?;
+        delete(&args, file.get_or_init(|| read), &stopped, global).await
+    };
+    tokio::select! {
+        biased;
+        result = work => return result,
+        () = interrupt => {}
+        _ = terminate.recv() => {}
+    }
+    let failure = Failure::new("interrupted").exit(report::INTERRUPTED);
+    let Some((file, stopped)) = file.get().zip(stopped.get()) else {
+        return Err(failure.remedy("nothing was changed"));
+    };
+    fencing::resume_managers(file, stopped).await;
+    Err(failure.remedy(format!(
+        "run the command again to finish the deletion; `infrakit cluster delete {} --dry-run` lists what remains",
+        file.path
+    )))
+}
+
+/// Sets `stopped` to the control plane before it stops the managers.
+async fn delete(
+    args: &DeleteArgs,
+    file: &ClusterFile,
+    stopped: &OnceCell<Vec<Description>>,
+    global: &Global,
+) -> Result<(), Failure> {
+    let time = duration(&args.timeout)?;
     let (name, _lock) = (&file.name, home::lock(&file.name)?);
-    let (mut account, mut record) = (Account::open(&file).await?, Record::load(name)?);
+    let (mut account, mut record) = (Account::open(file).await?, Record::load(name)?);
     let tagged = account.list().await?;
-    session::check_account(&file, &record, &tagged).await?;
+    session::check_account(file, &record, &tagged).await?;
     // The name may belong to the winner of a concurrent creation, or the credentials to another account.
     let known = record.id.clone();
     let is_at_risk = |it: &Asset| it.owner() != known && (args.delete_data || !it.holds_data);
@@ -65,13 +93,15 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     };
     let (mut assets, mut namesake): (Vec<_>, Vec<_>) = account.list().await?.into_iter().partition(is_meant);
     let control_plane = account.control_plane_in(&assets);
-    let mut others = check_with_managers(&file, &record, &control_plane).await?;
+    let managers = ManagersView::ask(file, &record, &control_plane).await;
+    let verdict = protection::judge(file, &account, managers.as_ref(), Scope::Everything, is_meant).await?;
+    if verdict != Verdict::Unknown || may_be_protected(&record) {
+        verdict.enforce(file, args.ignore_protection)?;
+    }
+    let mut others = managers.as_ref().map_or(Ok(Vec::new()), |it| check_with_managers(file, it))?;
     let goes = |it: &Asset| is_meant(it) && (args.delete_data || !it.holds_data);
-    let row = |it: &Asset| {
-        let action = if goes(it) { "delete" } else { "keep (data)" };
-        [action, it.plugin.as_str(), it.name(), it.instance.id.as_str()].map(str::to_owned).to_vec()
-    };
-    let table = output::aligned(&["ACTION", "TYPE", "NAME", "ID"], assets.iter().map(row));
+    fencing::check_unlocked(assets.iter().filter(|it| goes(it)))?;
+    let table = plan(file, &assets, goes, managers.as_ref());
     if args.dry_run {
         if has_namesake {
             report::warn(&format!("another cluster named `{name}` has {}", summary(&namesake)));
@@ -83,12 +113,11 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     if exists {
         table.lines().for_each(report::note);
         let doomed = summary(assets.iter().filter(|it| goes(it)));
-        confirm(
-            args.yes,
-            &format!("This deletes cluster `{name}` ({doomed}), with all data on its machines"),
-            name,
-        )
-        .await?;
+        let data = match assets.iter().any(is_reset) {
+            true => "and resets its hosts, which keep their volumes",
+            false => "with all data on its machines",
+        };
+        confirm(args.yes, &format!("This deletes cluster `{name}` ({doomed}), {data}"), name).await?;
         if let Some(first) = tagged
             .first()
             .filter(|first| tagged.iter().all(|it| it.owner() == first.owner()) && known.is_empty())
@@ -96,7 +125,10 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
             record.id = first.owner().to_owned();
         }
         record.enter(name, Phase::Deleting)?;
-        let remaining = tear_down(&file, &account, &control_plane, goes, Instant::now() + time).await?;
+        let control_plane = stopped.get_or_init(|| control_plane);
+        let until = Instant::now() + time;
+        let remaining =
+            fencing::tear_down(file, &account, control_plane, goes, until, &mut Steps::new()).await?;
         (assets, namesake) = remaining.into_iter().partition(is_meant);
     }
     // No listing has a member that the managers abandoned while its host was unreachable.
@@ -142,78 +174,65 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
         report::note(&format!("the backups in the bucket `{bucket}` are kept"));
     }
     match remaining.is_empty() {
+        true if exists && file.blueprint.features().hosts => {
+            output::line(&format!("{result}; its hosts are free, and keep their volumes"))
+        }
         true => output::line(&format!("{result}; nothing of it remains there")),
         false => output::block(&format!("{result}; these remain:\n  {}", remaining.join("\n  "))),
     }
 }
 
-/// Stops these managers, and destroys the selected assets. Returns the others.
-pub(super) async fn tear_down(
-    file: &ClusterFile,
-    account: &Account,
-    control_plane: &[Description],
-    goes: impl Fn(&Asset) -> bool,
-    until: Instant,
-) -> Result<Vec<Asset>, Failure> {
-    let (mut steps, logins, machines) = (Steps::new(), file.logins(), account.machines().await?.len());
-    // A manager that cannot be stopped ends with its machine.
-    let run = async |it: &Description, script: &str| logins.remote(it, None)?.run(script).await;
-    let run_on_all = |script: &'static str| {
-        join_all(control_plane.iter().map(|it| timeout(CONTACT_TIMEOUT, run(it, script))))
-    };
-    if !control_plane.is_empty() {
-        steps.waits("stopping the managers", "");
-    }
-    run_on_all(STOP_MANAGER).await;
-    let result = teardown::destroy(account, goes, until, &mut steps).await;
-    // With read-only credentials, the cluster would otherwise stay without its managers.
-    if result.is_err() && machines > 0 && account.machines().await.is_ok_and(|it| it.len() >= machines) {
-        steps.done("no machine was deleted; starting the managers again");
-        run_on_all(START_MANAGER).await;
-    }
-    result
+/// No manager has run in an unfinished creation, and an unfinished deletion has passed the check before it stopped the managers.
+fn may_be_protected(record: &Record) -> bool {
+    let is_unfinished = matches!(record.phase, Phase::Creating | Phase::Seeded | Phase::Discarding);
+    !(is_unfinished && record.restores.is_none() || record.phase == Phase::Deleting)
 }
 
-/// Fails if the managers protect anything. Returns what they have created with other plugins.
-async fn check_with_managers(
+fn is_reset(asset: &Asset) -> bool {
+    asset.tag(tags::KEEPS_VOLUMES) == "true"
+}
+
+fn plan(
     file: &ClusterFile,
-    record: &Record,
-    control_plane: &[Description],
-) -> Result<Vec<String>, Failure> {
-    if control_plane.is_empty() {
-        return Ok(Vec::new());
-    }
-    let read = async |client: &Client| {
-        Some((diagnosis::reads::everything(client).await.ok()?, stored(client, &file.name).await.ok()))
-    };
-    let answer = timeout(CONTACT_TIMEOUT, async {
-        match session::saved_client(record).await {
-            Some(client) => read(&client).await,
-            None => {
-                let session = Session::open(file, control_plane).await.ok()?;
-                read(&session.client).await
+    assets: &[Asset],
+    goes: impl Fn(&Asset) -> bool,
+    managers: Option<&ManagersView>,
+) -> String {
+    let row = |asset: &Asset| {
+        let action = match goes(asset) {
+            true if is_reset(asset) => "reset",
+            true => "delete",
+            false => "keep (data)",
+        };
+        let id = asset.instance.id.as_str();
+        let volumes = match managers.and_then(|it| it.volumes.get(id)) {
+            _ if asset.plugin.as_str() != file.plugin.types[0] => String::new(),
+            None => "unknown".to_owned(),
+            Some(names) if names.is_empty() => "none".to_owned(),
+            Some(names) => {
+                format!("{} ({})", names.join(", "), if is_reset(asset) { "kept" } else { "lost" })
             }
-        }
-    });
-    let Ok(Some(((groups, objects), applied))) = answer.await else {
-        report::warn("no manager answers, so deletion protection cannot be checked");
-        return Ok(Vec::new());
+        };
+        let created = asset.created_ms().map(output::ago).unwrap_or_default();
+        [action, asset.plugin.as_str(), asset.name(), id, &asset.zone(), &created, &volumes]
+            .map(str::to_owned)
+            .to_vec()
     };
+    output::aligned(
+        &["ACTION", "TYPE", "NAME", "ID", "LOCATION", "CREATED", "LOCAL VOLUMES"],
+        assets.iter().map(row),
+    )
+}
+
+/// Fails if the file lacks one of the cluster's hosts. Returns what the managers have created with other plugins.
+fn check_with_managers(file: &ClusterFile, managers: &ManagersView) -> Result<Vec<String>, Failure> {
+    let ManagersView { groups, applied, .. } = managers;
     let is_declared = |host: &Value| file.cluster.provider.hosts.iter().any(|it| it["name"] == host["name"]);
-    if let Some(host) = applied.iter().flat_map(|it| &it.0.cluster.provider.hosts).find(|it| !is_declared(it))
-    {
+    if let Some(host) = applied.iter().flat_map(|it| &it.cluster.provider.hosts).find(|it| !is_declared(it)) {
         return Err(file.invalid(format!(
             "Provider.Hosts lacks the cluster's host {}, which would not be reset; add the host back to the list",
             host["name"]
         )));
-    }
-    let protected = groups.iter().filter(|it| it.protected).map(|it| format!("group/{}", it.id));
-    if let Some(name) =
-        objects.into_iter().filter(|it| it.protected).map(|it| it.name).chain(protected).next()
-    {
-        return Err(Failure::new(format!("{name} is protected from deletion"))
-            .remedy(format!("run `infrakit unprotect {name}` first; nothing was changed"))
-            .exit(report::REFUSED));
     }
     let is_deleted = |plugin: &str| file.plugin.types.iter().any(|it| it == plugin);
     let others = groups.iter().filter(|it| it.running > 0 && !is_deleted(&it.instance_plugin));

@@ -30,6 +30,18 @@ pub(super) async fn follow(
             Ok((now, groups)) => {
                 groups.iter().try_for_each(|it| show(it, &mut shown, steps))?;
                 growth = now;
+                // The file of a restore may ask for a rollout that only a user's consent can finish.
+                if !growth.is_whole
+                    && groups.iter().all(|it| it.converged || is_held_by_volumes(it, control_plane))
+                {
+                    for group in groups.iter().filter(|it| !it.converged) {
+                        growth.is_whole = true;
+                        report::warn(&format!(
+                            "group `{0}` differs from the file, and keeps members that hold volumes; see `infrakit why {0}`",
+                            group.id
+                        ));
+                    }
+                }
                 // A restore must end although an add-on is broken. A warning has named that add-on.
                 let is_degraded =
                     groups.iter().flat_map(|it| &it.conditions).any(|it| it.r#type == "AddOnsDegraded");
@@ -50,6 +62,12 @@ pub(super) async fn follow(
     Err(Failure::new(format!("timed out waiting for the machines; {}", growth.text))
         .cause(growth.waits)
         .exit(report::DEADLINE))
+}
+
+fn is_held_by_volumes(group: &pb::Group, control_plane: &str) -> bool {
+    group.id != control_plane
+        && group.ready >= group.desired
+        && group.waits.iter().any(|it| it.reason == "HoldsVolumes")
 }
 
 pub(super) async fn run_test_workload(

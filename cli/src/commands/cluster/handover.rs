@@ -8,7 +8,7 @@ use api::JoinToken;
 use blueprint::MANAGER_PORT;
 use data_encoding::{BASE64, HEXLOWER};
 use manager::recovery::Survivor;
-use model::Description;
+use model::{Description, GroupId, InstanceId, InstanceRef};
 use serde_json::json;
 use spi::Location;
 use spi::boot::{Architecture, BootData};
@@ -80,6 +80,8 @@ pub(super) struct Seed<'a> {
     machine: Description,
     remote: Remote,
     probe: Probe,
+    /// The old control-plane machines that a restore has kept.
+    pub(super) retired: Vec<InstanceId>,
 }
 
 async fn call(remote: &Remote, commands: &str) -> Result<String, Failure> {
@@ -142,7 +144,7 @@ impl<'a> Seed<'a> {
             .await
             .map(Probe)
             .map_err(|it| it.cause.lines().last().unwrap_or_default().to_owned())?;
-        let seed = Self { file, machine, remote, probe };
+        let seed = Self { file, machine, remote, probe, retired: Vec::new() };
         if !seed.probe.has("token") {
             let state = seed.machine.state.filter(|it| it.status == model::RunStatus::Failed);
             return Err(state.map_or("it has not run its user data yet".to_owned(), |it| it.message));
@@ -181,7 +183,8 @@ impl<'a> Seed<'a> {
 
     async fn state(&self) -> Result<raft::Backup, Failure> {
         let mut backup = Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup();
-        backup.state.end_rebuild();
+        let is_retired = |it: &InstanceRef| self.retired.contains(&it.id);
+        backup.state.end_rebuild(&GroupId::new(self.file.control_plane()), &is_retired);
         Ok(backup)
     }
 
@@ -230,7 +233,7 @@ impl<'a> Seed<'a> {
         call(&self.remote, &format!("write_files() {{\n{files}}}\nstart\nresume")).await.map(drop)
     }
 
-    /// The seed accepts the state only once.
+    /// The seed accepts the state only once. In a restore, the old control plane must be gone, because the orchestrator now starts.
     pub(super) async fn hand_over(&self, steps: &mut Steps) -> Result<(), Failure> {
         steps.waits("handing over: uploading the state", "");
         let (backup, key) = (self.authenticate().await?.0, raft::Key::draw());
@@ -238,7 +241,8 @@ impl<'a> Seed<'a> {
             ("step-new-state", backup.seal(&key)),
             ("step-state-key", HEXLOWER.encode(key.expose()).into_bytes()),
         ]);
-        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit")).await?;
+        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit\ntouch step-fenced\nsync ."))
+            .await?;
         steps.done("the first machine has the state, and continues by itself");
         Ok(())
     }
@@ -282,10 +286,19 @@ impl<'a> Seed<'a> {
 
     /// Shows the seed's boot steps until the last has ended.
     pub(super) async fn follow(&self, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
+        self.follow_until("finished", until, steps).await
+    }
+
+    /// In a restore, the seed installs its packages, and then waits for [`Seed::hand_over`].
+    pub(super) async fn await_installation(&self, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
+        self.follow_until("step-awaits-fencing", until, steps).await
+    }
+
+    async fn follow_until(&self, marker: &str, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
         let (mut step, mut why) = (String::new(), String::new());
         while Instant::now() < until {
             match call(&self.remote, "probe").await.map(Probe) {
-                Ok(probe) if probe.has("finished") => return Ok(()),
+                Ok(probe) if probe.has(marker) => return Ok(()),
                 Ok(probe) => {
                     why = Vec::from_iter(probe.all("log")).join("\n");
                     if probe.has("failed") || probe.get("unit") == "failed" {

@@ -12,7 +12,7 @@ probe() {
     echo "token $(cat token)"
     echo "architecture $(uname -m)"
     echo "addresses $(hostname -I)"
-    for it in uploaded infrakit finished failed step-revoked; do [ ! -e $it ] || echo "$it yes"; done
+    for it in uploaded infrakit finished failed step-revoked step-awaits-fencing; do [ ! -e $it ] || echo "$it yes"; done
     echo "step $(sed -n 's/^infrakit: step //p' log 2>/dev/null | tail -n 1)"
     echo "unit $(systemctl is-active infrakit-boot)"
     [ ! -e log ] || tail -n 12 log | sed 's/^/log /'

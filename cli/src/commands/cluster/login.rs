@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use blueprint::FIREWALL;
+use blueprint::{CLUSTER_TAG, FIREWALL};
 use clap::Args;
 use model::objects::cluster::BackupLocation;
 use model::objects::owned::COLLECTION_TAG;
+use model::tags::Tags;
 use serde_json::json;
-use spi::{Call, Class, Reconfigure};
+use spi::{Call, Class, Instances, Reconfigure};
 
 use super::account::{Account, Asset, POLL_INTERVAL};
 use super::session::{self, Session};
@@ -85,17 +86,39 @@ async fn update_firewall(file: &ClusterFile, account: &Account, assets: &[Asset]
     Ok(())
 }
 
+/// Sets a tag to the value that it has. With credentials that may only read, the managers could heal nothing.
+async fn check_may_write(file: &ClusterFile, account: &Account, machines: &[Asset]) -> Result<(), Failure> {
+    // One machine may be busy, or about to go.
+    const MAX_ATTEMPTS: usize = 3;
+    let tags = Tags::from([(CLUSTER_TAG.to_owned(), file.name.clone())]);
+    let mut why = String::new();
+    for Asset { plugin, instance, .. } in machines.iter().take(MAX_ATTEMPTS) {
+        match account.plugin.instances(plugin.subtype()).label(&instance.id, &tags, &Call::default()).await {
+            // A plugin that cannot change tags answers with this class.
+            Err(error) if error.class != Class::InvalidSpec => why = error.message,
+            _ => return Ok(()),
+        }
+    }
+    Err(Failure::new(format!("these credentials cannot change the machines of cluster `{}`", file.name))
+        .cause(why)
+        .remedy("use credentials that may read and write; nothing was changed")
+        .exit(report::REFUSED))
+}
+
 pub(super) async fn update_credentials(source: &Source, global: &Global) -> Result<(), Failure> {
     let mut file = source.read().await?;
     let client = client_of(&file.name, global).await?;
     let (applied, _) = stored(&client, &file.name).await?;
     // With the credentials of another account, the managers would take every machine for lost.
     let (id, account) = (client.status().await?.cluster, Account::open(&file).await?);
-    if account.machines().await?.iter().all(|it| it.owner() != id) {
+    let mut machines = account.machines().await?;
+    machines.retain(|it| it.owner() == id);
+    if machines.is_empty() {
         return Err(Failure::new(format!("these credentials list no machine of cluster `{}`", file.name))
             .remedy("use credentials for the cluster's account; nothing was changed")
             .exit(report::REFUSED));
     }
+    check_may_write(&file, &account, &machines).await?;
     let bucket = applied.cluster.backups.as_ref().filter(|it| matches!(it.to, BackupLocation::Bucket { .. }));
     if let Some(backups) = bucket.filter(|_| credentials::access_key().is_ok()) {
         credentials::check_storage(&file.name, Some(backups)).await?;

@@ -2,12 +2,14 @@
 
 use std::time::Instant;
 
+use api::proto::member_request::Order;
 use clap::Args;
 use futures_util::future::join_all;
 use model::Description;
 
-use super::account::{Account, Asset};
-use super::delete::tear_down;
+use super::account::Account;
+use super::managers::VolumeRecord;
+use super::old_machines::{self, Access, Fate, OldMachine};
 use super::session::{self, Session};
 use super::source::Source;
 use super::{growth, repair};
@@ -22,12 +24,15 @@ use crate::report::{self, Failure};
 pub(crate) struct RecoverArgs {
     #[command(flatten)]
     source: Source,
-    /// The machine whose data is kept, if the provider lists several; the others are destroyed
+    /// The machine whose data is kept, if the provider lists several; the others are destroyed, or retired if they hold volumes
     #[arg(long, value_name = "INSTANCE")]
     survivor: Option<String>,
     /// With the provider `ssh`: confirm that the unreachable control-plane hosts are switched off
     #[arg(long)]
     hosts_are_off: bool,
+    /// Destroy the other control-plane machines even if they hold volumes, or may hold some
+    #[arg(long)]
+    allow_data_loss: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -53,7 +58,11 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
     let (account, mut record) = (Account::open(&file).await?, Record::load(name)?);
     let assets = account.machines().await?;
     session::check_account(&file, &record, &assets).await?;
-    let mut others = account.control_plane_in(&assets);
+    report::note("examining the control plane");
+    let no_record = VolumeRecord::new();
+    let mut others =
+        OldMachine::inspect_all(&file, &account.control_plane_in(&assets), &no_record, &no_record).await;
+    others.sort_by_key(|it| it.access == Access::Retired);
     let call = async |it: &Description, function: &str| {
         logins.remote(it, None)?.run(&repair::script(&file, function)).await
     };
@@ -67,31 +76,38 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
         };
         (it.id.to_string(), condition)
     };
-    report::note("examining the control plane");
-    let conditions = join_all(others.iter().map(|it| examine(it))).await;
+    let candidates = others.iter().filter(|it| it.access != Access::Retired);
+    let conditions = join_all(candidates.map(|it| examine(&it.instance))).await;
     let chosen = choose(&conditions, args.survivor.as_deref())?;
-    let survivor = others.remove(chosen);
+    let survivor = others.remove(chosen).instance;
+    let allows_data_loss = args.allow_data_loss || file.cluster.control_plane.discards_data;
+    let consent = if allows_data_loss { &others[..] } else { &[] };
+    let mut retired = Vec::from_iter(others.iter().filter(|it| it.access == Access::Retired));
     if conditions[chosen].1 == Condition::Working {
         report::note("the cluster has its quorums, so nothing is repaired");
     } else {
-        repair::check_can_fence(&file, &others, args.hosts_are_off).await?;
+        if !args.hosts_are_off {
+            old_machines::check_hosts_are_reachable(&file, &others)?;
+        }
+        old_machines::check(&others, consent, &assets)?;
         // The others may have the only usable data.
         if !others.is_empty() {
             call(&survivor, "rehearse").await.map_err(|it| {
                 it.remedy("fix this error, or choose another machine with --survivor; nothing was changed")
             })?;
         }
-        let ids = String::from_iter(others.iter().map(|it| format!(", destroys {}", it.id)));
+        others.iter().for_each(|it| report::note(&it.describe(consent)));
         let effect = format!(
-            "This makes {} the only voter of cluster `{name}`{ids}, and loses any write that was not replicated to the surviving machine",
+            "This makes {} the only voter of cluster `{name}`, and loses any write that was not replicated to the surviving machine",
             survivor.id
         );
         confirm(args.yes, &effect, name).await?;
-        let is_fenced = |it: &Asset| {
-            it.name() == file.control_plane() && others.iter().any(|other| other.id == it.instance.id)
-        };
-        let remaining = tear_down(&file, &account, &others, is_fenced, Instant::now() + time).await?;
-        if account.control_plane_in(&remaining).len() > 1 {
+        let until = Instant::now() + time;
+        let remaining =
+            old_machines::remove(&file, &account, &others, consent, |_| false, until, &mut Steps::new())
+                .await?;
+        retired = others.iter().filter(|it| it.fate(consent) == Fate::Retire).collect();
+        if account.control_plane_in(&remaining).len() > 1 + retired.len() {
             return Err(Failure::new(
                 "the recovery stopped, because the provider now lists another control-plane machine",
             )
@@ -105,6 +121,11 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
     }
     let session = Session::open(&file, &[survivor]).await?;
     session.save_context(&file, &mut record).await?;
+    let slots = diagnosis::reads::group(&session.client, &file.control_plane()).await?.slots;
+    for slot in slots.iter().filter(|slot| retired.iter().any(|it| it.instance.id.as_str() == slot.instance))
+    {
+        session.order(&slot.instance, Order::Preserve).await?;
+    }
     let mut steps = Steps::new();
     growth::follow(&session.client, &file.control_plane(), Instant::now() + time, &mut steps).await?;
     let commands = session.save_all(&file, &mut record).await?;

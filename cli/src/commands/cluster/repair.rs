@@ -1,8 +1,8 @@
 //! The scripts that restore an orchestrator's data on a machine, or repair its quorum there.
 
-use blueprint::{Orchestrator, group_name};
+use blueprint::{CLUSTER_TAG, Orchestrator, group_name};
 use futures_util::{StreamExt, stream};
-use model::{Description, GroupId, InstanceRef, State};
+use model::{Description, tags};
 use spi::Location;
 use template::shell_quote;
 
@@ -15,7 +15,7 @@ const NODE_TAG: &str = "infrakit.kubernetes.node";
 /// sshd refuses more than ten concurrent logins.
 const MAX_CONCURRENT_LOGINS: usize = 8;
 
-/// The functions `has_data`, `has_quorum`, `rehearse`, `try_snapshot`, `force_quorum` and `restore`, followed by these commands.
+/// The functions in the folder `repair`, followed by these commands.
 pub(super) fn script(file: &ClusterFile, commands: &str) -> String {
     let functions = match &file.cluster.orchestrator {
         Orchestrator::Kubernetes { .. } => include_str!("repair/kubernetes.sh").to_owned(),
@@ -28,23 +28,6 @@ pub(super) fn script(file: &ClusterFile, commands: &str) -> String {
 
 fn groups(file: &ClusterFile) -> Vec<String> {
     file.cluster.pools().map(|it| group_name(&file.name, &it.name)).collect()
-}
-
-/// A provider destroys a machine whether it answers or not. An existing host that is only cut off would keep running the old cluster.
-pub(super) async fn check_can_fence(
-    file: &ClusterFile,
-    machines: &[Description],
-    are_off: bool,
-) -> Result<(), Failure> {
-    for machine in machines.iter().filter(|_| file.blueprint.features().hosts && !are_off) {
-        file.logins().remote(machine, None)?.run(":").await.map_err(|it| {
-            Failure::new(format!("cannot stop `{}`, which may still run the old control plane", machine.id))
-                .cause(it.cause)
-                .remedy("switch the unreachable hosts off, and pass --hosts-are-off; nothing was changed")
-                .exit(report::REFUSED)
-        })?;
-    }
-    Ok(())
 }
 
 /// A control plane that still works is destroyed only for a snapshot that one of its machines can load. A failure on a broken machine
@@ -73,7 +56,7 @@ pub(super) async fn try_snapshot(
     Ok(())
 }
 
-/// The script that the flavor runs on the seed. `machines` are those that exist.
+/// The script that the flavor runs on the seed. `machines` are those that the restored cluster has.
 pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset]) -> String {
     let nodes = Vec::from_iter(machines.iter().map(|it| it.tag(NODE_TAG))).join(" ");
     script(
@@ -86,27 +69,43 @@ pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset]) -> String {
     )
 }
 
-/// A running Swarm worker calls only the managers that it knows. A Kubernetes worker finds the new ones by itself.
-pub(super) async fn reconnect_workers(file: &ClusterFile, machines: &[Asset], seed: &str, backup: &State) {
-    let seed = machines.iter().map(|it| &it.instance).find(|it| it.id.as_str() == seed);
-    let Some(seed) = seed.filter(|_| !file.cluster.is_kubernetes()) else { return };
+/// Connects the surviving workers to the restored control plane, also those that are newer than the backup. `lineage` is that of the
+/// restored managers, whose own workers need no help.
+pub(super) async fn reconnect_workers(
+    file: &ClusterFile,
+    machines: &[Asset],
+    seed: &str,
+    lineage: u32,
+) -> Result<(), Failure> {
+    let Some(seed) = machines.iter().map(|it| &it.instance).find(|it| it.id.as_str() == seed) else {
+        return Ok(());
+    };
+    let is_survivor = |it: &&Asset| {
+        it.tag(CLUSTER_TAG) == file.name
+            && it.tag(tags::GROUP) != file.control_plane()
+            && it.lineage() != Some(lineage)
+    };
+    let logins = file.logins();
+    let manager = logins.remote(seed, None)?;
     let address = Location::of(seed).addresses.into_iter().next().unwrap_or_default();
-    let (script, logins, groups) =
-        (script(file, &format!("reconnect {}", shell_quote(&address))), file.logins(), groups(file));
-    let reconnect = async |it: &Asset| {
-        if let Err(failure) = async { logins.remote(&it.instance, Some(seed))?.run(&script).await }.await {
+    let nodes = manager.run(&script(file, "list_nodes")).await?;
+    let reconnect = async |worker: &Description| {
+        // The flavor replaces the token whenever a new machine has joined.
+        let token = manager.run(&script(file, "join_token")).await?;
+        let arguments = [&address, &nodes, &token].map(|it| shell_quote(it)).join(" ");
+        logins.remote(worker, Some(seed))?.run(&script(file, &format!("reconnect {arguments}"))).await
+    };
+    let reconnect_or_warn = async |worker: &Asset| {
+        if reconnect(&worker.instance).await.is_err()
+            && let Err(failure) = reconnect(&worker.instance).await
+        {
             report::warn(&format!(
-                "the worker {} will be replaced unless its Docker Engine restarts: {}",
-                it.instance.id, failure.cause
+                "cannot connect the worker {} to the restored cluster, so it may stay unhealthy: {}",
+                worker.instance.id, failure.cause
             ));
         }
     };
-    let workers = machines.iter().filter(|it| {
-        let member = InstanceRef::new(&it.plugin, &it.instance.id);
-        groups[1..]
-            .iter()
-            .filter_map(|it| backup.group(&GroupId::new(it)))
-            .any(|it| it.occupied(&member).is_some())
-    });
-    stream::iter(workers).for_each_concurrent(MAX_CONCURRENT_LOGINS, reconnect).await;
+    let workers = machines.iter().filter(is_survivor);
+    stream::iter(workers).for_each_concurrent(MAX_CONCURRENT_LOGINS, reconnect_or_warn).await;
+    Ok(())
 }

@@ -1,24 +1,26 @@
-//! `infrakit cluster restore`: destroys the old control plane, and then continues as a creation that starts from a backup.
+//! `infrakit cluster restore`: checks what it would replace, and then continues as a creation that starts from a backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use blueprint::Orchestrator;
+use blueprint::{Orchestrator, group_name};
 use clap::Args;
 use manager::cluster_backup::cluster_in;
 use model::objects::owned;
 use model::secret::SecretName;
-use model::{Description, GroupId, InstanceRef, ObjectKey, State};
+use model::state::Rebuild;
+use model::{Description, Generation, GroupId, InstanceRef, ObjectKey, State, tags};
 
 use super::account::{Account, Asset, summary};
 use super::create::Creation;
-use super::delete::{CONTACT_TIMEOUT, tear_down};
 use super::local_backup::LocalBackup;
-use super::session::{self, Session};
+use super::managers::ManagersView;
+use super::old_machines::{self, Access, OldMachine};
+use super::restore_steps::{self, Restore, is_own_seed};
 use super::source::Source;
-use super::{checks, repair, seed};
+use super::{checks, repair, seed, session, teardown};
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_spec::expand::SSH_KEY;
 use crate::commands::cluster_spec::file::{ClusterFile, ExistingGroup};
@@ -39,9 +41,15 @@ pub(crate) struct RestoreArgs {
     /// The file with the backup key [default: the copy that `cluster create` or `login` has saved]
     #[arg(long, value_name = "KEY_FILE")]
     key_file: Option<PathBuf>,
-    /// Restore although control-plane machines still exist, and destroy them
+    /// Restore although control-plane machines still exist, and replace them
     #[arg(long)]
     force: bool,
+    /// Destroy old control-plane machines even if they hold volumes, or may hold some
+    #[arg(long)]
+    allow_data_loss: bool,
+    /// Replace a control plane whose managers do not answer, although it is protected or may be
+    #[arg(long)]
+    ignore_protection: bool,
     /// Only verify the backup and show the plan
     #[arg(long)]
     dry_run: bool,
@@ -77,68 +85,141 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
     let backup =
         LocalBackup::fetch(&file, args.from.as_deref().or(unfinished), args.key_file.as_deref(), &assets)
             .await?;
-    let continues = unfinished == Some(&backup.name)
-        && record.properties == file.properties
-        && (record.phase == Phase::Creating
-            || has_seed && matches!(record.phase, Phase::Seeded | Phase::HandingOver | Phase::Running));
     let id = backup.managers.head.cluster.to_string();
-    match_file(&mut file, &backup.managers.state)?;
+    let is_moving = match_file(&mut file, &backup.managers.state, &assets)?;
     session::check_account(&file, &record, &assets).await?;
     check_owner(&file, &id, &assets)?;
+    let is_same = unfinished == Some(&backup.name) && record.properties == file.properties;
+    let start = Start::of(&record, is_same, &assets, &file.control_plane());
     let keys = kubernetes_keys(&file, &backup.managers.state);
     let declared = checks::run(&mut file, &account, keys, global).await?;
-    let plan = plan(&file, &backup, &assets);
+    let allows_data_loss = args.allow_data_loss || file.cluster.control_plane.discards_data;
+    let mut restore = Restore::new(backup, allows_data_loss, args.ignore_protection);
+    let mut managers = None;
+    if start != Start::HandedOver {
+        let is_old = |it: &&Asset| it.tag(tags::GROUP) == account.control_plane && !is_own_seed(&record, it);
+        let old = Vec::from_iter(assets.iter().filter(is_old).map(|it| it.instance.clone()));
+        (restore.old, managers) = restore.inspect(&file, &record, &old).await;
+    }
+    let plan = plan(&file, &restore, &assets);
     if args.dry_run {
         return output::done(global.output, &plan);
     }
-    if continues {
-        report::note(&format!("continuing the restore of {}", backup.name));
-    } else {
+    // A control plane that still runs has newer data than when an earlier run was confirmed.
+    if start == Start::Fresh || restore.active(&record).next().is_some() {
         plan.lines().for_each(report::note);
-        check_may_destroy(&file, &control_plane, args.force).await?;
-        repair::check_can_fence(&file, &control_plane, args.hosts_are_off).await?;
+        check_may_replace(&file, &account, &record, &restore, managers.as_ref(), args).await?;
+        old_machines::check(&restore.old, restore.consent(), &assets)?;
         let effect = format!("This restores cluster `{}`; every change since the backup is lost", file.name);
         confirm(args.yes, &effect, &file.name).await?;
-        repair::try_snapshot(&file, &control_plane, &backup).await?;
+        let reachable = restore.old.iter().filter(|it| it.access == Access::Reachable);
+        let reachable = Vec::from_iter(reachable.map(|it| it.instance.clone()));
+        repair::try_snapshot(&file, &reachable, &restore.backup).await?;
+    }
+    let until = Instant::now() + time;
+    let mut steps = Steps::new();
+    if start == Start::Fresh {
         file.prepare().await?;
         if record.id != id {
             session::forget(&file.name, &mut record)?;
         }
-        (record.id, record.restores, record.properties) =
-            (id.clone(), Some(backup.name.clone()), file.properties.clone());
-        record.enter(&file.name, Phase::Fencing)?;
-        account.owners.insert(id.clone());
-        let is_fenced =
-            |it: &Asset| args.force && it.owner() == id && it.tag(model::tags::GROUP) == file.control_plane();
-        let survivors = tear_down(&file, &account, &control_plane, is_fenced, Instant::now() + time).await?;
-        // The first listing may have been incomplete.
-        check_may_destroy(&file, &account.control_plane_in(&survivors), false).await?;
-        write_state(&file, backup.managers.clone(), &survivors).await?;
+        record.id = id.clone();
+        if record.restores.is_none() || restore.active(&record).next().is_some() {
+            record.destroys = None;
+        }
+        record.restores = Some(restore.backup.name.clone());
+        record.properties = file.properties.clone();
+        record.replaces = restore.old.iter().map(|it| it.instance.id.to_string()).collect();
+        restore_steps::note_protection(&file, &assets, &mut record);
+        account.owners.insert(id);
+        let survivors = make_room(&file, &account, &mut record, &mut restore, until, &mut steps).await?;
+        record.lineage = write_state(&file, restore.backup.managers.clone(), &survivors, is_moving).await?;
         record.enter(&file.name, Phase::Creating)?;
+    } else {
+        report::note(&format!("continuing the restore of {}", restore.backup.name));
     }
-    let creation = Creation {
-        file,
-        account,
-        record,
-        backup: Some(backup),
-        until: Instant::now() + time,
-        steps: Steps::new(),
-    };
-    creation.run(Some(declared), global).await
+    Creation { file, account, record, restore: Some(restore), until, steps }.run(Some(declared), global).await
 }
 
-/// Checks that the file describes the cluster in the backup, and gives it the images and zones that the cluster had.
-fn match_file(file: &mut ClusterFile, state: &State) -> Result<(), Failure> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Fresh,
+    /// The seed may exist, and has not got the state.
+    Continue,
+    /// The old control plane is gone, and every control-plane machine is the restore's own.
+    HandedOver,
+}
+
+impl Start {
+    /// `is_same` says that the record is of a restore with this backup and this file.
+    fn of(record: &Record, is_same: bool, assets: &[Asset], control_plane: &str) -> Self {
+        let machines = || assets.iter().filter(|it| it.tag(tags::GROUP) == control_plane);
+        let has_seed = machines().any(|it| it.instance.id.as_str() == record.seed);
+        // Another operator may have restored the cluster since, or the old managers may have healed it.
+        let is_foreign =
+            |it: &Asset| !is_own_seed(record, it) && !record.replaces.contains(&it.instance.id.to_string());
+        match record.phase {
+            _ if !is_same => Self::Fresh,
+            Phase::HandingOver | Phase::Running if has_seed => Self::HandedOver,
+            _ if machines().any(is_foreign) => Self::Fresh,
+            Phase::Creating => Self::Continue,
+            Phase::Seeded if has_seed => Self::Continue,
+            _ => Self::Fresh,
+        }
+    }
+}
+
+/// Destroys the seed of an earlier attempt, and the old control plane if the seed needs one of its hosts. Returns what remains.
+async fn make_room(
+    file: &ClusterFile,
+    account: &Account,
+    record: &mut Record,
+    restore: &mut Restore,
+    until: Instant,
+    steps: &mut Steps,
+) -> Result<Vec<Asset>, Failure> {
+    // In any other phase, a manager may have run on that seed.
+    if !matches!(record.phase, Phase::Fencing | Phase::Creating | Phase::Seeded) {
+        record.lineage = 0;
+    }
+    record.seed.clear();
+    record.enter(&file.name, Phase::Fencing)?;
+    let is_abandoned = |it: &Asset| it.tag(tags::GROUP) == account.control_plane && is_own_seed(record, it);
+    let mut survivors = teardown::destroy(account, is_abandoned, until, steps).await?;
+    // The first listing may have been incomplete.
+    let is_known = |it: &Description| record.replaces.contains(&it.id.to_string());
+    if let Some(late) = account.control_plane_in(&survivors).into_iter().find(|it| !is_known(it)) {
+        return Err(restore_steps::foreign_machine(late.id.as_str()));
+    }
+    if restore.is_in_place(file) {
+        restore.fence(file, account, record, until, steps).await?;
+        restore.old.clear();
+        survivors = account.list().await?;
+    }
+    Ok(survivors)
+}
+
+/// Checks that the file describes the cluster in the backup, and gives it the images and zones that the cluster had. Returns whether the
+/// cluster moves to another location, where those are looked up again.
+fn match_file(file: &mut ClusterFile, state: &State, assets: &[Asset]) -> Result<bool, Failure> {
     let (object, _) = cluster_in(state).ok_or_else(|| {
         Failure::new("the backup contains no object of kind `cluster`")
             .remedy("choose another backup with --from")
     })?;
-    let old = ClusterFile::new("the backup", &object.spec)?;
+    let mut old = ClusterFile::new("the backup", &object.spec)?;
     if old.name != file.name {
         return Err(file.invalid(format!(
             "metadata.name: the backup is of cluster `{}`, and the file must use the same name",
             old.name
         )));
+    }
+    let is_moving = old.cluster.provider.location != file.cluster.provider.location;
+    if is_moving {
+        check_nothing_remains(file, &old, assets)?;
+        let prefix = format!("{}.", file.kind());
+        old.cluster.provider.location = file.cluster.provider.location.clone();
+        old.cluster.resolved.retain(|key, _| !key.starts_with(&prefix));
+        old.cluster.images.clear();
     }
     inherit(file, &old)?;
     // A backup is taken at the start of a renewal, whose image no machine has booted yet.
@@ -165,7 +246,29 @@ fn match_file(file: &mut ClusterFile, state: &State) -> Result<(), Failure> {
             );
         }
     }
-    Ok(())
+    Ok(is_moving)
+}
+
+/// A cluster cannot span two locations. What an unfinished restore has created in the new location does not count.
+fn check_nothing_remains(file: &ClusterFile, old: &ClusterFile, assets: &[Asset]) -> Result<(), Failure> {
+    let location = old.cluster.provider.location.as_deref().unwrap_or_default();
+    let has_machine_here = assets.iter().any(|it| {
+        it.plugin.as_str() == file.plugin.types[0]
+            && file.cluster.provider.location.as_ref().is_some_and(|new| it.zone().starts_with(new.as_str()))
+    });
+    let record = Record::load(&file.name)?;
+    let has_begun = record.restores.is_some()
+        && record.properties["Provider"]["Location"] == file.properties["Provider"]["Location"];
+    let remains = Vec::from_iter(assets.iter().filter(|it| !it.holds_data));
+    if remains.is_empty() || has_begun || has_machine_here {
+        return Ok(());
+    }
+    Err(Failure::new(format!("cluster `{}` cannot move while a part of it remains in {location}", file.name))
+        .cause(format!("the provider lists {}", summary(remains)))
+        .remedy(format!(
+            "restore it in {location}, or first run `infrakit cluster delete` with that location in the file; nothing was changed"
+        ))
+        .exit(report::CONFLICT))
 }
 
 /// A backup from the start of an upgrade has two. Once a member runs the new version, the data may be too new for the old one.
@@ -205,23 +308,35 @@ fn check_owner(file: &ClusterFile, id: &str, assets: &[Asset]) -> Result<(), Fai
     .exit(report::CONFLICT))
 }
 
-fn plan(file: &ClusterFile, backup: &LocalBackup, assets: &[Asset]) -> String {
-    let (fenced, kept): (Vec<_>, Vec<_>) = assets.iter().partition(|it| it.name() == file.control_plane());
-    format!(
-        "verified {}, taken {}\nto destroy, as the old control plane: {}\nto keep: {}\nto create: a new control plane, and whatever else is missing",
-        backup.name,
-        output::ago(backup.managers.head.at.0),
-        summary(fenced),
-        summary(kept)
-    )
+fn plan(file: &ClusterFile, restore: &Restore, assets: &[Asset]) -> String {
+    let backup = &restore.backup;
+    let mut lines =
+        vec![format!("verified {}, taken {}", backup.name, output::ago(backup.managers.head.at.0))];
+    lines.extend(restore.old.iter().map(|it| it.describe(restore.consent())));
+    lines.push(format!("to keep: {}", summary(assets.iter().filter(|it| it.name() != file.control_plane()))));
+    let place = if restore.is_in_place(file) { " on the hosts of the old one" } else { "" };
+    lines.push(format!("to create: a new control plane{place}, and whatever else is missing"));
+    lines.join("\n")
 }
 
-async fn check_may_destroy(
+async fn check_may_replace(
     file: &ClusterFile,
-    control_plane: &[Description],
-    force: bool,
+    account: &Account,
+    record: &Record,
+    restore: &Restore,
+    managers: Option<&ManagersView>,
+    args: &RestoreArgs,
 ) -> Result<(), Failure> {
-    if !force && !control_plane.is_empty() {
+    let active = Vec::from_iter(restore.active(record));
+    if active.is_empty() {
+        return Ok(());
+    }
+    if !file.blueprint.features().hosts {
+        check_reachable(file, &active)?;
+    } else if !args.hosts_are_off {
+        old_machines::check_hosts_are_reachable(file, &restore.old)?;
+    }
+    if !args.force {
         return Err(Failure::new(
             "the control plane still has machines, whose data may be newer than the backup",
         )
@@ -231,39 +346,69 @@ async fn check_may_destroy(
         ))
         .exit(report::REFUSED));
     }
-    let read = async {
-        let session = Session::open(file, control_plane).await.ok()?;
-        diagnosis::reads::object(&session.client, &file.apply_set(), true).await.ok()
-    };
-    match tokio::time::timeout(CONTACT_TIMEOUT, read).await {
-        Ok(Some(it)) if it.protected => Err(Failure::new(format!("{} is protected from deletion", it.name))
-            .remedy(format!("run `infrakit unprotect {}` first; nothing was changed", it.name))
-            .exit(report::REFUSED)),
-        _ => Ok(()),
-    }
+    restore.check_protection(file, account, record, managers).await
 }
 
-/// Creates the temporary manager's data directory.
+/// From outside `Access.From`, a healthy cluster looks like a dead one.
+fn check_reachable(file: &ClusterFile, machines: &[&OldMachine]) -> Result<(), Failure> {
+    let line = |machine: &&OldMachine| match &machine.access {
+        Access::Unreachable(why) => Some(format!("{}: {why}", machine.instance.id)),
+        _ => None,
+    };
+    let lines = Vec::from_iter(machines.iter().filter_map(line));
+    if lines.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new("the provider lists running control-plane machines that cannot be reached, so the cluster may be healthy")
+        .cause(lines.join("\n"))
+        .remedy(format!(
+            "if Access.From lacks your address, add it and run `infrakit cluster login {} --update-firewall`; if those machines are \
+             broken, switch them off at the provider; nothing was changed",
+            file.path
+        ))
+        .exit(report::REFUSED))
+}
+
+/// Creates the temporary manager's data directory. Returns that manager's lineage.
 async fn write_state(
     file: &ClusterFile,
     mut backup: raft::Backup,
     survivors: &[Asset],
-) -> Result<(), Failure> {
-    let listed =
-        BTreeSet::from_iter(survivors.iter().map(|it| InstanceRef::new(&it.plugin, &it.instance.id)));
+    is_moving: bool,
+) -> Result<u32, Failure> {
+    let reference = |it: &Asset| InstanceRef::new(&it.plugin, &it.instance.id);
+    let listed = BTreeSet::from_iter(survivors.iter().map(reference));
     let is_gone = |it: &InstanceRef| {
         file.plugin.types.iter().any(|name| name == it.plugin.as_str()) && !listed.contains(it)
     };
     let resources = model::objects::key(&format!("resource/{}", file.name)).map_err(Failure::new)?;
-    backup.state.begin_rebuild(&GroupId::new(file.control_plane()), &resources, &is_gone);
+    let control_plane = GroupId::new(file.control_plane());
+    // A repeated restore finds what the first one has created in the new location, and adopts it.
+    if is_moving && let Some((object, cluster)) = cluster_in(&backup.state) {
+        let pools = cluster
+            .workers
+            .iter()
+            .map(|it| ObjectKey::group(&GroupId::new(group_name(&file.name, &it.name))));
+        let keys = Vec::from_iter(pools.chain([object.spec.key.clone(), resources.clone()]));
+        backup.state.forget_for_relocation(&keys, survivors.iter().all(|it| it.holds_data));
+    }
+    let old = survivors.iter().filter(|it| it.tag(tags::GROUP) == control_plane.as_str());
+    let generation = |it: &Asset| Generation(it.tag(tags::GENERATION).parse().unwrap_or_default());
+    let old_machines = Vec::from_iter(old.map(|it| (reference(it), generation(it))));
+    let rebuild = Rebuild {
+        control_plane: &control_plane,
+        old_machines: &old_machines,
+        resources: &resources,
+        is_gone: &is_gone,
+    };
+    backup.state.begin_rebuild(&rebuild, backup.head.last);
     forget_lost_outputs(&mut backup.state, &resources);
     // Without its record, the Kubernetes flavor lets one machine run `kubeadm init` again, with the cluster's keys.
     backup.state.secrets.remove(&SecretName::new(format!("kubernetes.{}.state", file.name)));
     let directory = seed::data_directory(&file.name)?;
     home::remove_directory(&directory)?;
     home::create_directory(&directory)?;
-    manager::recovery::restore(backup, &directory, seed::MANAGER_NAME, "127.0.0.1:1").await?;
-    Ok(())
+    Ok(manager::recovery::restore(backup, &directory, seed::MANAGER_NAME, "127.0.0.1:1").await?.lineage)
 }
 
 /// The provider would reject groups whose references still resolve to a deleted network.
@@ -274,6 +419,45 @@ fn forget_lost_outputs(state: &mut State, resources: &ObjectKey) {
             let mut record: serde_json::Value = serde_json::from_str(&record).unwrap_or_default();
             record["Output"].take();
             object.records.insert(name, record.to_string().into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn machine(id: &str, lineage: u32) -> Asset {
+        Asset::example(id, &[(tags::GROUP, "control"), (tags::INTENT, &format!("abc-{lineage}-9-0"))])
+    }
+
+    #[test]
+    fn a_restore_continues_only_while_every_control_plane_machine_is_known_to_it() {
+        use Start::{Continue, Fresh, HandedOver};
+        let old = || machine("old", 1);
+        let seed = || machine("seed", 7);
+        let foreign = || machine("foreign", 8);
+        for (phase, machines, expected) in [
+            (Phase::Creating, vec![], Continue),
+            (Phase::Creating, vec![old(), seed()], Continue),
+            (Phase::Creating, vec![foreign()], Fresh),
+            (Phase::Seeded, vec![old(), seed()], Continue),
+            (Phase::Seeded, vec![seed(), foreign()], Fresh),
+            (Phase::Seeded, vec![old()], Fresh),
+            (Phase::HandingOver, vec![seed(), foreign()], HandedOver),
+            (Phase::HandingOver, vec![foreign()], Fresh),
+            (Phase::Fencing, vec![old()], Fresh),
+        ] {
+            let record = Record {
+                phase,
+                seed: "seed".into(),
+                restores: Some("backup".into()),
+                lineage: 7,
+                replaces: vec!["old".into()],
+                ..Record::default()
+            };
+            assert_eq!(Start::of(&record, true, &machines, "control"), expected, "{phase:?}");
+            assert_eq!(Start::of(&record, false, &machines, "control"), Fresh);
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::commands::changes::Declared;
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_backup::credentials::store_access_key;
 use crate::commands::cluster_spec::file::ClusterFile;
-use crate::commands::{addresses, bootstrap, manager::configured, serve_built_in};
+use crate::commands::{addresses, bootstrap, manager::configured, request_id, serve_built_in};
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 
@@ -71,8 +71,15 @@ pub(super) async fn create(
         record.enter(&file.name, Phase::Creating)?;
         file.credentials()?.store(&client).await?;
         store_access_key(&client, file.cluster.backups.as_ref()).await?;
-        if status.groups.iter().all(|it| it.id != file.control_plane()) {
+        let control_plane = status.groups.iter().find(|it| it.id == file.control_plane());
+        if control_plane.is_none_or(|it| it.state == "Paused") {
             declared.apply_in(&file.apply_set(), &client).await?;
+        }
+        // A restore has paused the group, which had the backup's spec until now.
+        if control_plane.is_some_and(|it| it.state == "Paused") {
+            let name = format!("group/{}", file.control_plane());
+            let request = api::proto::SwitchRequest { request_id: request_id(), name, on: false };
+            client.call(async |it| it.objects().set_paused(request.clone()).await).await?;
         }
         wait_for_seed(file, &client, until, steps).await
     };

@@ -1,16 +1,17 @@
 //! Logs in to a cluster's managers with the SSH key, and keeps this machine's contexts.
 
+use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use api::{Client, JoinToken};
+use api::proto::member_request::Order;
+use api::{Client, JoinToken, proto as pb};
 use blueprint::{MANAGER_PORT, api_ports};
 use model::Description;
 use tokio::process::Child;
 
-use super::account::Asset;
-use crate::commands::addresses;
+use super::account::{Asset, summary};
 use crate::commands::boot::manager::SOCKET;
 use crate::commands::cluster_access::docker;
 use crate::commands::cluster_access::home::{self, Phase, Record, is_drill};
@@ -19,6 +20,7 @@ use crate::commands::cluster_access::ssh::{Remote, cannot_start};
 use crate::commands::cluster_backup::credentials::save_key;
 use crate::commands::cluster_endpoint::{self, host_and_port, is_blocked, is_listening};
 use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::{addresses, request_id};
 use crate::contexts::{self, Context, ManagedCluster};
 use crate::report::{self, Failure};
 use crate::{following, token_login};
@@ -136,6 +138,16 @@ impl Session {
         Ok(Self { client: context.client()?, remote, context, tunnel })
     }
 
+    pub(super) async fn order(&self, member: &str, order: Order) -> Result<(), api::Error> {
+        let request = pb::MemberRequest {
+            request_id: request_id(),
+            member: member.to_owned(),
+            order: order.into(),
+            ..Default::default()
+        };
+        self.client.call(async |it| it.members().order(request.clone()).await).await.map(drop)
+    }
+
     /// Saves the InfraKit context. Returns the command that uses it.
     pub(super) async fn save_context(
         &self,
@@ -143,6 +155,10 @@ impl Session {
         record: &mut Record,
     ) -> Result<String, Failure> {
         record.id = self.client.status().await?.cluster;
+        // These managers are not those of the restore, which has not got as far as to replace them.
+        if matches!(record.phase, Phase::Fencing | Phase::Creating | Phase::Seeded) {
+            record.restores = None;
+        }
         record.identities = file.identities();
         record.tunnel =
             self.tunnel.as_ref().map(|_| record.tunnel.map_or_else(free_ports, Ok)).transpose()?;
@@ -211,12 +227,31 @@ pub(super) async fn saved_client(record: &Record) -> Option<Client> {
     (client.status().await.ok()?.cluster == record.id).then_some(client)
 }
 
-/// Fails if this machine knows a running cluster of this name that the provider does not list.
+/// A cluster in another location is another cluster, although some providers list it. An unfinished creation may move.
+fn check_location(file: &ClusterFile, record: &Record, assets: &[Asset]) -> Result<(), Failure> {
+    let Some(location) = &file.cluster.provider.location else { return Ok(()) };
+    let is_unfinished = record.context.is_none() && record.restores.is_none();
+    let machines = assets.iter().filter(|it| it.plugin.as_str() == file.plugin.types[0]);
+    let machines = machines.filter(|it| !(is_unfinished && it.owner() == record.id));
+    let zones = BTreeSet::from_iter(machines.map(Asset::zone).filter(|it| !it.is_empty()));
+    if zones.is_empty() || zones.iter().any(|it| it.starts_with(location.as_str())) {
+        return Ok(());
+    }
+    let zones = Vec::from_iter(zones).join(", ");
+    Err(Failure::new(format!("a cluster named `{}` exists in {zones}, and this file is for {location}", file.name))
+        .cause(format!("it has {}", summary(assets)))
+        .remedy("if you mean that cluster, correct Provider.Location; otherwise use another name; nothing was changed")
+        .exit(report::CONFLICT))
+}
+
+/// Fails if the provider lists a cluster of this name in another location, or if this machine knows a running cluster of this name that
+/// the provider does not list.
 pub(super) async fn check_account(
     file: &ClusterFile,
     record: &Record,
     assets: &[Asset],
 ) -> Result<(), Failure> {
+    check_location(file, record, assets)?;
     if assets.iter().any(|it| it.owner() == record.id) {
         return Ok(());
     }

@@ -85,9 +85,12 @@ pub(super) async fn destroy(
             .exit(report::DEADLINE));
         }
         let mut batch = Vec::from_iter(selected.iter().filter(|it| it.plugin == first.plugin));
+        // Managers that could not be stopped would replace the workers. If the provider refuses to delete the control plane, the
+        // cluster still has its workers.
+        if batch.iter().any(|it| provider.is_manager(it)) {
+            batch.retain(|it| provider.is_manager(it));
+        }
         steps.waits(&format!("deleting {}", summary(batch.iter().copied())), "");
-        // Managers that could not be stopped would replace the workers.
-        batch.sort_by_key(|it| !provider.is_manager(it));
         let key = |it: &Asset| (it.plugin.clone(), it.instance.id.clone());
         batch.retain(|it| attempts.get(&key(it)).is_none_or(|at: &Instant| at.elapsed() > RETRY_INTERVAL));
         let destroy = async |it: &Asset| (key(it), provider.destroy_one(it).await);

@@ -18,7 +18,7 @@ use crate::commands::cluster_access::{home, members};
 use crate::commands::cluster_backup::credentials::save_key;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::{client_of, stored};
-use crate::commands::confirm;
+use crate::commands::{confirm, interrupted};
 use crate::global::Global;
 use crate::output;
 use crate::progress::Steps;
@@ -40,7 +40,21 @@ pub(crate) struct UpgradeArgs {
     yes: bool,
 }
 
+/// A machine finishes its own upgrade, or undoes it, without this command.
+fn unfinished(failure: Failure) -> Failure {
+    failure.remedy("a manager whose upgrade has begun finishes it by itself; run the command again to check it and to continue")
+}
+
 pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
+    // Ctrl-C also ends `ssh`, which must not look like a failed upgrade.
+    tokio::select! {
+        biased;
+        () = interrupted()? => Err(unfinished(Failure::new("interrupted").exit(report::INTERRUPTED))),
+        result = upgrade(args, global) => result,
+    }
+}
+
+async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
     let file = args.source.read().await?;
     let (name, _lock, client) = (&file.name, home::lock(&file.name)?, client_of(&file.name, global).await?);
     let applied = stored(&client, name).await?.0.cluster;
@@ -89,6 +103,10 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
             // The upload may have taken minutes.
             settled_managers(&client, &file).await?;
             call(&file, &remote, "upgrade").await.map_err(|it| {
+                if it.exit == report::UNREACHABLE {
+                    let what = format!("lost the connection during the upgrade of manager `{}`", node.name);
+                    return unfinished(Failure { what, ..it });
+                }
                 Failure::new(format!("the upgrade of manager `{}` failed", node.name))
                     .cause(it.cause)
                     .remedy("no further manager was changed; see `infrakit manager ls`, and run the command again with a working program")

@@ -1,5 +1,6 @@
 //! What this machine stores about a cluster. Once the cluster runs, `cluster login` can write all of it again.
 
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
@@ -18,7 +19,7 @@ const RECORD: &str = "cluster.json";
 pub(crate) enum Phase {
     #[default]
     Absent,
-    /// A restore is destroying the old control plane.
+    /// A restore has no seed. It destroys the seed of an earlier attempt, or an old control plane whose hosts it needs.
     Fencing,
     /// The temporary manager may run. It runs in no other phase.
     Creating,
@@ -44,6 +45,15 @@ pub(crate) struct Record {
     pub(crate) seed: String,
     /// The backup of an unfinished restore.
     pub(crate) restores: Option<String>,
+    /// The lineage of that restore's temporary manager, which is part of its seed's token.
+    pub(crate) lineage: u32,
+    /// The old control-plane machines that the operator has agreed to replace in that restore.
+    pub(crate) replaces: Vec<String>,
+    /// Those of them that it destroys rather than retires, once it has begun to do so.
+    pub(crate) destroys: Option<Vec<String>>,
+    /// The objects (`KIND/NAME`) and members that the provider's tags showed as protected before that restore.
+    pub(crate) protected_objects: BTreeSet<String>,
+    pub(crate) protected_members: BTreeSet<String>,
     /// The name of the InfraKit context.
     pub(crate) context: Option<String>,
     pub(crate) kubeconfig: Option<PathBuf>,

@@ -13,10 +13,12 @@ use crate::reads::plugins_of_managers;
 /// With less free space, the next snapshot or write-ahead log may not fit.
 const MIN_FREE_BYTES: u64 = 128 << 20;
 
+/// The problem of `reported_plugin` with its provider is among the findings already.
 pub(super) async fn check(
     client: &Client,
     status: &pb::ClusterStatus,
     with_plugins: bool,
+    reported_plugin: Option<&str>,
     findings: &mut Vec<Finding>,
 ) {
     let reachable: Vec<pb::Node> =
@@ -39,16 +41,22 @@ pub(super) async fn check(
             )),
         }
     }
-    findings
-        .extend(join_all(reachable.iter().map(|node| providers(client, node))).await.into_iter().flatten());
+    findings.extend(
+        join_all(reachable.iter().map(|node| providers(client, node, reported_plugin)))
+            .await
+            .into_iter()
+            .flatten(),
+    );
 }
 
 /// What a manager's plugins report about their credentials and permissions.
-async fn providers(client: &Client, node: &pb::Node) -> Vec<Finding> {
+async fn providers(client: &Client, node: &pb::Node, reported_plugin: Option<&str>) -> Vec<Finding> {
     let request = pb::InspectNodeRequest { manager: node.id.to_string() };
     let reply = client.call(async |c| c.nodes().diagnose_plugins(request.clone()).await).await;
     let place = format!(" of manager `{}`", node.name);
-    let findings = reply.map(|it| it.findings.iter().map(|it| of_plugin(it, &place)).collect());
+    let is_new = |it: &&pb::PluginFinding| Some(it.plugin.as_str()) != reported_plugin;
+    let findings =
+        reply.map(|it| it.findings.iter().filter(is_new).map(|it| of_plugin(it, &place)).collect());
     of_check(&format!("the provider credentials{place}"), findings)
 }
 

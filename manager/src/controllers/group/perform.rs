@@ -61,6 +61,8 @@ impl<W: World> Reconciler<W> {
         match &intent.task {
             Task::Provision { slot, generation, .. } => {
                 own.extend(tags::of_slot(slot, *generation));
+                let protection = published.state.protection_of(group).and_then(|it| it.tag_of_new_member());
+                own.extend(protection.map(|it| (tags::PROTECTION.to_owned(), it.as_str().to_owned())));
             }
             Task::Destroy { instance, slot, .. } => {
                 seen = self.seen(instance);

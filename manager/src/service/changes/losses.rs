@@ -43,6 +43,10 @@ impl Service {
         let mut awaited = Losses::default();
         for Declaration { spec: Spec::Group(spec), .. } in groups {
             let Some(stored) = state.group(&spec.id).filter(|_| !spec.discards_data) else { continue };
+            // A restore must not fail because its file differs from the backup. Without a consent, admission keeps the members.
+            if stored.is_paused_for_rebuild() {
+                continue;
+            }
             // The new spec decides whether the volumes count.
             let mut group = GroupState {
                 spec: Arc::new(GroupSpec { discards_data: false, ..(*stored.spec).clone() }),

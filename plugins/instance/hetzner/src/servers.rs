@@ -11,7 +11,7 @@ use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
 
-use crate::labels::LABELS;
+use crate::labels::{LABELS, listed_tags};
 use crate::project::{PAGE_SIZE, Project, SERVERS, progress};
 use crate::properties::ServerProperties;
 use crate::verification;
@@ -76,7 +76,7 @@ fn machine(server: Value) -> Machine {
         server["labels"][PRIVATE_ADDRESS_TAG].is_string() && server["private_net"][0]["ip"].is_null();
     Machine {
         id: text(&server["id"]),
-        tags: LABELS.decode(&texts(&server["labels"])),
+        tags: listed_tags(&server),
         phase: match text(&server["status"]).as_str() {
             "initializing" | "starting" | "rebuilding" => Phase::Starting,
             "running" => Phase::Running,

@@ -40,3 +40,32 @@ recover() {
     systemctl -q enable --now infrakit-plugins infrakit
     within 60 has_leader || fail "the manager has not started again; see journalctl -u infrakit"
 }
+
+# Prints the data that only this machine has. Without the line `complete`, there may be more.
+inspect() {
+    [ ! -e $boot/step-retired ] || echo retired
+    if [ -e $boot/step-awaits-fencing ] && [ ! -e $boot/step-fenced ]; then
+        # The seed of a restore that was given up has run no workload.
+        echo complete
+    elif volumes=$(list_volumes 2>/dev/null); then
+        printf '%s\n' "$volumes" | sort -u | sed -n 's/^./holds &/p'
+        echo complete
+    fi
+}
+
+# Ends this machine's part in the cluster, also after a reboot. Its volumes stay.
+retire() {
+    systemctl kill -s KILL infrakit-boot 2>/dev/null || :
+    for it in infrakit-boot infrakit-backup.socket infrakit-plugins infrakit; do
+        systemctl -q disable --now $it 2>/dev/null || ! systemctl -q is-active $it || fail "cannot stop $it"
+    done
+    stop_orchestrator
+    touch $boot/step-retired
+    sync
+}
+
+# On the seed of a restore, when its packages are installed. Two control planes must never run at the same time.
+await_fencing() {
+    touch $boot/step-awaits-fencing
+    until [ -e $boot/step-fenced ]; do sleep 0.2; done
+}

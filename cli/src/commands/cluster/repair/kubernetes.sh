@@ -67,6 +67,39 @@ force_quorum() {
     systemctl start kubelet
 }
 
+# Only the API knows the PersistentVolumes. One without a node affinity may have data on any machine.
+list_volumes() {
+    [ -e /var/lib/infrakit-kubernetes/started ] || return 0
+    own=$(cat /var/lib/infrakit-kubernetes/done) || return
+    all=$(kube get pv --request-timeout 10s -o \
+        'jsonpath={range .items[*]}{.metadata.name}|{.spec.local.path}{.spec.hostPath.path}|{.spec.nodeAffinity}{"\n"}{end}') || return
+    echo "$all" | awk -F'|' -v own="\"$own\"" '$2 != "" && ($3 !~ /hostname/ || index($3, own)) { print "pv/" $1 }'
+    for it in /var/lib/longhorn/replicas/*; do [ ! -e "$it" ] || echo "replica/${it##*/}"; done
+}
+
+stop_orchestrator() {
+    systemctl -q disable --now kubelet 2>/dev/null || ! systemctl -q is-active kubelet || fail "cannot stop the kubelet"
+    [ ! -d "${manifest%/*}" ] || mv "${manifest%/*}" "$(mktemp -d /etc/kubernetes/retired-XXXXXX)"
+    command -v ctr >/dev/null && systemctl start containerd || return 0
+    signal_all TERM
+    within 30 has_no_task || { signal_all KILL; within 30 has_no_task; } || fail "cannot stop the pods"
+}
+running_tasks() { ctr -n k8s.io tasks ls | awk '$3 == "RUNNING" { print $1 }'; }
+has_no_task() { [ -z "$(running_tasks)" ]; }
+signal_all() { for id in $(running_tasks); do ctr -n k8s.io tasks kill -s "$1" "$id" 2>/dev/null || :; done; }
+
+list_nodes() { kube get nodes -o 'jsonpath={range .items[*]}{.metadata.name}{"\n"}{end}'; }
+join_token() { :; }
+
+# On a worker, which finds the new control plane by itself. A kubelet registers its Node only when it starts, and a Node that is newer than
+# the backup may then get another range for its pods.
+reconnect() { # the address of the new control plane, the restored Nodes
+    [ -e "$boot/finished" ] || return 0
+    ! echo "$2" | grep -qxF "$(cat /var/lib/infrakit-kubernetes/done)" || return 0
+    ip link delete cni0 2>/dev/null || :
+    systemctl restart kubelet
+}
+
 webhook_kinds=validatingwebhookconfigurations,mutatingwebhookconfigurations exemption=infrakit.io/restore
 # The fields have an owner of their own, so other tools leave them alone, and an empty object removes them.
 set_webhook_fields() { # kind, name, further metadata, further fields
@@ -102,6 +135,7 @@ restore() { # data, webhooks or nodes; the name of this Node
         return
     fi
     if [ "$1" = data ]; then
+        await_fencing
         data=$(flag data-dir)
         rebuild "$snapshot"
         use_rebuilt

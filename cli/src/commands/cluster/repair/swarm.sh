@@ -7,6 +7,29 @@ has_data() {
     [ -d "$swarm/raft/wal-v3-encrypted" ]
 }
 
+# Works without the engine. A request would start a stopped engine.
+data_root() {
+    { systemctl -q is-active docker && timeout 10 docker info --format '{{.DockerRootDir}}' | grep /; } 2>/dev/null ||
+        sed -n 's/.*"data-root" *: *"\([^"]*\)".*/\1/p' /etc/docker/daemon.json 2>/dev/null | grep / || echo /var/lib/docker
+}
+
+# Named volumes, and writable bind mounts outside the system's own paths. It reads the disk, so it also lists caches.
+list_volumes() {
+    root=$(data_root)
+    [ -d "$root" ] || { ! command -v dockerd >/dev/null; return; }
+    for it in "$root"/volumes/*/_data; do [ ! -d "$it" ] || basename "${it%/*}"; done | sed -E '/^[0-9a-f]{64}$/d; s|^|volume/|'
+    grep -ohs '"Source":"[^"]*","Destination":"[^"]*","RW":true,[^{}]*"Type":"bind"' "$root"/containers/*/config.v2.json | cut -d'"' -f4 |
+        sed -E '\#^/(dev|proc|run|sys|tmp|var/(lib/docker|log|run))(/|$)#d; s|^|bind/|'
+}
+
+# The engine keeps its volumes, and starts no task without the Swarm's state.
+stop_orchestrator() {
+    root=$(data_root)
+    systemctl stop docker.socket docker 2>/dev/null || ! systemctl -q is-active docker || fail "cannot stop Docker"
+    [ ! -d "$root/swarm" ] || mv "$root/swarm" "$(mktemp -d "$root/swarm-retired-XXXXXX")"
+    systemctl --no-block start docker 2>/dev/null || :
+}
+
 has_quorum() { timeout 5 docker node ls; }
 rehearse() { [ "$(engine '{{.Swarm.ControlAvailable}}')" = true ] || fail "Docker has not loaded the Swarm's state"; }
 
@@ -26,10 +49,35 @@ remove_other_managers() {
     done
 }
 
+# Prints a line with the address and the label for each label of the former managers' nodes. This node has the address $1.
+manager_labels() {
+    own=$(engine '{{.Swarm.NodeID}}')
+    for it in $(docker node ls -q -f role=manager); do
+        address=$1
+        [ "$it" = "$own" ] || address=$(docker node inspect --format '{{.Status.Addr}}' "$it")
+        # shellcheck disable=SC2016 # A template of Docker.
+        docker node inspect --format '{{range $key, $value := .Spec.Labels}}{{$key}}={{$value}}{{println}}{{end}}' "$it" |
+            awk -v address="$address" '/=/ && !/^infrakit_link/ { print address, $0 }'
+    done
+}
+
+# After a restore, a host of the old control plane is a new node. With its labels, the services that are pinned to its volumes run again.
+restore_labels() {
+    [ -s "$boot/step-manager-labels" ] || return 0
+    for it in $(docker node ls -q); do
+        own=$(docker node inspect --format '{{if .ManagerStatus}}{{.ManagerStatus.Addr}}{{else}}{{.Status.Addr}}{{end}}' "$it")
+        while read -r address label; do
+            [ "$address" != "${own%:2377}" ] || within 30 docker node update --label-add "$label" "$it"
+        done <"$boot/step-manager-labels"
+    done
+    rm "$boot/step-manager-labels"
+}
+
 become_only_manager() { # address
     # Without the pool, new overlays would get Docker's default range, which overlaps the machines' network.
     docker swarm init --force-new-cluster --default-addr-pool "$pool" --advertise-addr "$1" >/dev/null
     within 60 has_quorum || fail "the Swarm has not started"
+    [ -z "${labels_file:-}" ] || manager_labels "$1" >"$labels_file" || :
     remove_other_managers
 }
 
@@ -96,6 +144,8 @@ restore_through_temporary_engine() { # this machine's address, the old one
 # No other machine joins before this has ended, so it can start again.
 restore() { # this machine's address
     [ ! -e "$boot/step-restored" ] || return 0
+    await_fencing
+    labels_file=$boot/step-manager-labels
     remove_temporary_engine
     docker swarm leave --force >/dev/null 2>&1 || :
     old=$(old_address)
@@ -110,9 +160,21 @@ restore() { # this machine's address
     touch "$boot/ingress" "$boot/step-restored"
 }
 
-# On a worker. Docker reads the managers' addresses only when it starts.
-reconnect() { # the address of the new manager
+list_nodes() { timeout 30 docker node ls -q; }
+join_token() { timeout 30 docker swarm join-token -q worker; }
+
+# On a worker. Docker reads the managers' addresses only when it starts. A worker that is newer than the backup joins again, which keeps
+# its volumes and the labels of its engine.
+reconnect() { # the address of the new manager, the restored nodes, the join token
     [ -e "$boot/finished" ] || return 0
+    own=$(engine '{{.Swarm.NodeID}}')
+    # An engine that has reached no manager since its start does not report its ID.
+    [ -n "$own" ] || own=$(openssl x509 -in "$(swarm_directory)/certificates/swarm-node.crt" -noout -subject 2>/dev/null | sed 's/.*CN *= *//')
+    if [ -z "$own" ] || ! echo "$2" | grep -qxF "$own"; then
+        [ "$(engine '{{.Swarm.LocalNodeState}}')" = inactive ] || timeout 120 docker swarm leave --force >/dev/null
+        timeout 120 docker swarm join --token "$3" "$1:2377" >/dev/null
+        return
+    fi
     case " $(engine '{{range .Swarm.RemoteManagers}}{{.Addr}} {{end}}')" in *" $1:2377 "*) return ;; esac
     printf '[{"addr":"%s:2377"}]' "$1" >"$(swarm_directory)/state.json"
     systemctl --no-block restart docker

@@ -34,9 +34,16 @@ struct Cloud {
     chance: RefCell<StdRng>,
     /// The index is the ID.
     resources: RefCell<Vec<Resource>>,
+    /// The role whose deletion is always refused.
+    locked: Option<&'static str>,
 }
 
 impl Cloud {
+    fn new(seed: u64, locked: Option<&'static str>) -> Self {
+        let resources = CLUSTER.map(|role| Resource { role, listed_from: Instant::now(), gone_at: None });
+        Self { chance: StdRng::seed_from_u64(seed).into(), resources: Vec::from(resources).into(), locked }
+    }
+
     fn within(&self, seconds: u64) -> Instant {
         Instant::now() + Duration::from_millis(self.chance.borrow_mut().random_range(0..seconds * 1000))
     }
@@ -91,6 +98,9 @@ impl Provider for Cloud {
     }
 
     async fn destroy_one(&self, asset: &Asset) -> Result<(), spi::Error> {
+        if self.locked == Some(asset.name()) {
+            return Err(spi::Error::internal("it is locked"));
+        }
         if self.happens(0.3) || asset.name() == "network" && self.count("manager") + self.count("worker") > 0
         {
             return Err(spi::Error::internal("it is in use"));
@@ -107,8 +117,7 @@ impl Provider for Cloud {
 
 /// Repeats the teardown until it succeeds, as an operator would. Returns the roles of what exists then.
 async fn remains(seed: u64, selects: fn(&Asset) -> bool) -> Vec<&'static str> {
-    let resources = CLUSTER.map(|role| Resource { role, listed_from: Instant::now(), gone_at: None });
-    let cloud = Cloud { chance: StdRng::seed_from_u64(seed).into(), resources: Vec::from(resources).into() };
+    let cloud = Cloud::new(seed, None);
     let until = || (Instant::now() + Duration::from_secs(1800)).into_std();
     tokio::select! {
         biased;
@@ -139,5 +148,15 @@ async fn each_failpoint_lets_a_manager_survive() {
             seed += 1;
             assert!(seed < SEEDS, "{protection:?} is not missed");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_workers_stay_if_the_provider_refuses_to_delete_the_control_plane() {
+    for seed in 0..SEEDS {
+        let cloud = Cloud::new(seed, Some("manager"));
+        let until = (Instant::now() + Duration::from_secs(60)).into_std();
+        assert!(destroy(&cloud, |_| true, until, &mut Steps::new()).await.is_err());
+        assert_eq!(cloud.count("worker"), 2, "seed {seed}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cloud::json::{strings, text, texts};
+use cloud::json::{items, strings, text, texts};
 use cloud::listing::{Instances, Listing, Schedule};
 use cloud::{Machine, Phase, Request, retryable, unless_missing};
 use kit::tags::has_all;
@@ -58,7 +58,7 @@ impl Inventory {
         let Definition { fields, is_ready, addresses, .. } = self.definition;
         let machine = Machine {
             id: text(&resource["id"]),
-            tags: tags_of(resource),
+            tags: crate::labels::listed_tags(resource),
             phase: if is_ready.is_none_or(|it| it(resource)) { Phase::Running } else { Phase::Starting },
             addresses: addresses(resource),
             zone: text(&resource["location"]["name"]),
@@ -142,13 +142,18 @@ impl Inventory {
         if let Some(resource) = self.get(id).await? {
             let collection = self.definition.collection;
             // Hetzner would delete a network that is in use, and disconnect its servers.
-            for field in ["servers", "load_balancers"] {
-                let users = strings(&resource[field]).join(", ");
+            // Its own error for a firewall that is in use names no server.
+            let protected = items(&resource["applied_to"]).iter().map(|it| text(&it["server"]["id"]));
+            let mut servers = strings(&resource["servers"]);
+            servers.extend(protected.filter(|it| !it.is_empty()));
+            for (kind, users) in
+                [("servers", servers), ("load balancers", strings(&resource["load_balancers"]))]
+            {
+                let users = users.join(", ");
                 if !users.is_empty() {
                     return Err(Error::internal(format!(
-                        "the {} `{id}` is still used by the {} {users}; delete or detach them",
-                        collection.noun(),
-                        field.replace('_', " ")
+                        "the {} `{id}` is still used by the {kind} {users}; delete or detach them",
+                        collection.noun()
                     )));
                 }
             }
