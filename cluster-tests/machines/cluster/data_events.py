@@ -84,8 +84,16 @@ def until_explained(cluster, name, *words, timeout=300):
     say(cluster.infrakit("why", name, codes=range(9)))
 
 
+def describe(cluster, pool):
+    return json.loads(cluster.infrakit("group", "describe", f"{cluster.name}-{pool}", "-o", "json"))
+
+
 def slots(cluster, pool):
-    return json.loads(cluster.infrakit("group", "describe", f"{cluster.name}-{pool}", "-o", "json"))["slots"]
+    return describe(cluster, pool)["slots"]
+
+
+def is_reported(cluster, name):
+    return any(it["name"].endswith(name) for pool in (POOL, CONTROL_PLANE) for it in describe(cluster, pool)["volumes"])
 
 
 def slot_of(cluster, server):
@@ -98,8 +106,8 @@ def until_unhealthy(cluster, server):
 
 
 def until_reported(cluster, role):
-    name, server = cluster.databases[role].name, server_of(cluster, role)
-    until(f"the managers know {name}", lambda: name in json.dumps(slot_of(cluster, server).get("volumes")), 120, 2)
+    name = cluster.databases[role].name
+    until(f"the managers know {name}", lambda: is_reported(cluster, name), 120, 2)
 
 
 def outlast_healing(cluster):
@@ -207,6 +215,7 @@ def replace(cluster):
         member, volume = cluster.member(server_of(cluster, role)), cluster.databases[role].name
         check_refused(cluster, ("instance", "replace", member), CONSENT, volume)
         check_refused(cluster, ("instance", "destroy", member, "--keep-size", "--yes"), CONSENT, volume)
+        check_refused(cluster, ("rollout", "restart", member.partition("/")[0]), CONSENT, volume)
 
 
 def missing_version(cluster):
@@ -281,13 +290,36 @@ def instance_drain(cluster):
 
 
 def stopped_runtime(cluster):
-    """The managers heal a control-plane machine without a person, and its volume stays. It may have to join afresh."""
+    """A restart heals a control-plane machine, which stays a member."""
     server = server_of(cluster, CERTIFICATES)
     with quick_healing(cluster, "ControlPlane"):
         on(server, f"systemctl stop {runtime(cluster)}")
         until_unhealthy(cluster, server)
         until("the machine has its runtime again", lambda: on(server, f"systemctl is-active {runtime(cluster)}"), BOOT_TIMEOUT, 3)
         until("the cluster is whole", cluster.check_whole, BOOT_TIMEOUT, 3)
+
+
+def destroy_preserved(cluster):
+    """A former control-plane machine stays for its volume, until the operator gives that up."""
+    [instance], volume = describe(cluster, CONTROL_PLANE)["preserved"], cluster.databases[CERTIFICATES].name
+    until_explained(cluster, f"{cluster.name}-{CONTROL_PLANE}", volume, CONSENT)
+    check_refused(cluster, ("instance", "destroy", instance, "--yes"), CONSENT, volume)
+    cluster.databases.give_up(CERTIFICATES)
+    cluster.infrakit("instance", "destroy", instance, "--yes", CONSENT)
+
+
+def broken_manager(cluster):
+    """No restart helps. The control plane regains its size, and the machine keeps its disk."""
+    server, before = server_of(cluster, CERTIFICATES), cluster.identities()
+    with quick_healing(cluster, "ControlPlane"):
+        on(server, "systemctl disable --now kubelet" if cluster.is_kubernetes else "docker swarm leave --force")
+        until_unhealthy(cluster, server)
+        until("there is a new member", lambda: cluster.identities() - before, BOOT_TIMEOUT, 3)
+    until("the control plane has its size", lambda: describe(cluster, CONTROL_PLANE)["ready"] == cluster.managers, BOOT_TIMEOUT, 3)
+    if cluster.provider != "ssh":
+        destroy_preserved(cluster)
+        return
+    until("the host has joined afresh", cluster.check_whole, BOOT_TIMEOUT, 3)
     cluster.databases.pin(cluster.databases[CERTIFICATES], server)
 
 
@@ -319,23 +351,22 @@ def unpinned(cluster):
     databases[UNPINNED].until_serving()
     databases.give_up(UNPINNED)
     cluster.client("service", "update", "--detach", "--label-add=infrakit.cache=true", name)
-    until("a cache is released", lambda: name not in json.dumps(slot_of(cluster, server)["volumes"]), 120, 2)
+    until("a cache is released", lambda: not is_reported(cluster, name), 120, 2)
     cluster.client("service", "rm", name)
     until("the volume is removed", lambda: on(server, f"docker volume rm {name}"), 60)
 
 
 def restore(cluster):
-    """No backup has the volumes. The restore keeps the control plane's, or else asks for the consent."""
+    """No backup has the volumes. A host keeps them through its reset, and a cloud's machine is retired."""
     LAPTOP.show("infrakit", "cluster", "backup", cluster.file)
     database, workers = cluster.databases[CERTIFICATES], cluster.identities(POOL)
-    restored, output = attempt(cluster, "cluster", "restore", cluster.file, "--force", "--yes")
+    check_mentions(LAPTOP.show("infrakit", "cluster", "restore", cluster.file, "--force", "--yes"), database.name)
     check(workers == cluster.identities(POOL), "the restore has replaced a worker")
-    if not restored:
-        check(cluster.provider != "ssh", "a restore on hosts keeps their volumes, and needs no consent")
-        check_mentions(output, database.name, CONSENT)
-        return
-    until("the cluster is whole", cluster.check_whole, 300, 3)
-    cluster.databases.pin(database, server_of(cluster, CERTIFICATES))
+    if cluster.provider != "ssh":
+        destroy_preserved(cluster)
+    elif cluster.is_kubernetes:
+        until("the cluster is whole", cluster.check_whole, 300, 3)
+        cluster.databases.pin(database, server_of(cluster, CERTIFICATES))
 
 
 def consent(cluster):
@@ -348,15 +379,16 @@ def consent(cluster):
 
 
 ORDER = [smaller_pool, removed_hosts, label, ssh_key, replace, missing_version, drain_and_reboot, upgrade, short_outage, long_outage]
-ORDER += [drained_outage, instance_drain, stopped_runtime, protect, unpinned, restore, consent]
+ORDER += [drained_outage, instance_drain, stopped_runtime, broken_manager, protect, unpinned, restore, consent]
 EVENTS = {it.__name__.replace("_", "-"): it for it in ORDER}
 # After the other events, the cluster has exactly the machines that it had before.
-MAY_REPLACE = {smaller_pool, stopped_runtime, restore, consent}
+MAY_REPLACE = {smaller_pool, broken_manager, restore, consent}
 
 
 def applies(event, cluster):
-    conditions = {removed_hosts: cluster.provider == "ssh", stopped_runtime: cluster.managers >= 3, unpinned: not cluster.is_kubernetes}
-    return conditions.get(event, True)
+    if event in (stopped_runtime, broken_manager):
+        return cluster.managers >= 3
+    return {removed_hosts: cluster.provider == "ssh", unpinned: not cluster.is_kubernetes}.get(event, True)
 
 
 def prepare(cluster):
