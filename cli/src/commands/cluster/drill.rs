@@ -5,6 +5,7 @@ mod cleanup;
 mod copy;
 mod results;
 mod scenario;
+mod volume;
 mod workload;
 
 use std::path::{Path, PathBuf};

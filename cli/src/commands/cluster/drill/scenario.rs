@@ -9,6 +9,7 @@ use model::Description;
 use template::shell_quote;
 use tokio::time::{sleep, timeout};
 
+use super::volume::{APPEND_ROWS, LocalVolume, Rows};
 use super::workload::Workload;
 use super::{child, copy};
 use crate::commands::boot::manager::SOCKET;
@@ -25,6 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// For what has a timeout of its own. That of the step ends it first.
 const LONG: (&str, Duration) = ("--timeout=24h", Duration::from_secs(24 * 3600));
+const CONSENT: &str = "--allow-data-loss";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
@@ -66,6 +68,8 @@ pub(super) struct Scenario<'a> {
     account: &'a Account,
     workload: &'a Workload<'a>,
     session: Option<Session>,
+    /// `None` without workers, and if their pool discards its data.
+    volume: Option<LocalVolume>,
     /// What the step is waiting for, and why.
     waiting: String,
 }
@@ -76,6 +80,10 @@ fn slots(groups: &[pb::Group]) -> impl Iterator<Item = &pb::Slot> {
 
 fn is_ready(groups: &[pb::Group], machine: &Description) -> bool {
     slots(groups).any(|it| it.instance == machine.id.as_str() && it.state == "Ready")
+}
+
+fn is_member(groups: &[pb::Group], machine: &Description) -> bool {
+    slots(groups).any(|it| it.instance == machine.id.as_str())
 }
 
 fn has_stopped(group: &pb::Group) -> bool {
@@ -90,7 +98,7 @@ fn stopped_rollout(groups: &[pb::Group]) -> Failure {
 
 impl<'a> Scenario<'a> {
     pub(super) fn new(file: &'a ClusterFile, account: &'a Account, workload: &'a Workload<'a>) -> Self {
-        Self { file, account, workload, session: None, waiting: String::new() }
+        Self { file, account, workload, session: None, volume: None, waiting: String::new() }
     }
 
     pub(super) fn reason_to_skip(&self, step: Step) -> Option<&'static str> {
@@ -118,15 +126,57 @@ impl<'a> Scenario<'a> {
             Step::DestroyControlPlane => return self.destroy_control_plane().await,
             Step::Restore => self.restore().await,
         }?;
-        self.until_groups("every machine is ready", |it, _| it.is_whole).await;
+        let groups = self.until_groups("every machine is ready", |it, _| it.is_whole).await;
         let since = Instant::now();
         match self.until("the workload runs", async |it| it.workload.lost_writes(since).await).await {
-            0 => Ok(outcome),
+            0 => Ok(outcome + &self.check_volume(&groups).await?),
             lost => Err(Failure::new(format!(
                 "the test workload lost {}",
                 crate::output::counted(lost, "acknowledged write")
             ))),
         }
+    }
+
+    /// Starts the workload with the local volume, and waits until the managers know the volume.
+    async fn start_volume(&mut self) {
+        let worker = self.machines(self.pool()).await.remove(0);
+        let name = format!("infrakit-drill-{:08x}", rand::random::<u32>());
+        let node = self.call_on(&worker, "the worker answers", "identify_node").await;
+        let arguments = [self.image(), &name, node.trim(), APPEND_ROWS].map(shell_quote).join(" ");
+        let deploy = format!("deploy_volume {arguments}");
+        self.until("the local volume exists", async |it| it.workload.call(&deploy).await).await;
+        let is_reported = |_: &Growth, groups: &[pb::Group]| {
+            groups.iter().flat_map(|it| &it.volumes).any(|it| it.name.ends_with(&name))
+        };
+        self.until_groups("the managers know the local volume", is_reported).await;
+        self.volume = Some(LocalVolume { name, worker, rows: Rows::default(), is_expendable: false });
+    }
+
+    /// Fails if an acknowledged row is missing. Then waits until the workload appends to that same volume.
+    async fn check_volume(&mut self, groups: &[pb::Group]) -> Result<String, Failure> {
+        if let Some(gone) = self.volume.take_if(|it| !is_member(groups, &it.worker)) {
+            if !gone.is_expendable {
+                return Err(Failure::new("the worker with the local volume was replaced without consent"));
+            }
+            self.start_volume().await;
+        }
+        let Some(mut volume) = self.volume.take() else { return Ok(String::new()) };
+        let read = format!("read_volume {}", volume.name);
+        volume.rows.acknowledge(&self.call_on(&volume.worker, "the local volume is read", &read).await)?;
+        let before = volume.rows.count();
+        let read_more = async |it: &mut Self| match it.workload.call_on(&volume.worker, &read).await? {
+            content if content.lines().count() == before => Err(Failure::new("it has no new row")),
+            content => Ok(content),
+        };
+        let content = self.until("the workload appends to its local volume", read_more).await;
+        volume.rows.acknowledge(&content)?;
+        let rows = crate::output::counted(volume.rows.count(), "row");
+        self.volume = Some(LocalVolume { is_expendable: false, ..volume });
+        Ok(format!("; the local volume has {rows}"))
+    }
+
+    async fn call_on(&mut self, worker: &Description, what: &str, command: &str) -> String {
+        self.until(what, async |it| it.workload.call_on(worker, command).await).await
     }
 
     /// The first pool with workers, or else the control plane.
@@ -213,15 +263,19 @@ impl<'a> Scenario<'a> {
     }
 
     /// The session's own address also works where only SSH is reachable.
-    async fn apply(&mut self, properties: &serde_json::Value) -> Result<(), Failure> {
+    async fn apply(&mut self, properties: &serde_json::Value, options: &[&str]) -> Result<(), Failure> {
         let context = copy::context(self.file);
         contexts::save(&context, &self.session().await?.context)?;
         copy::save(self.file, properties)?;
-        child::infrakit(self.file, &["apply", "--yes", "--host", &context]).await
+        child::infrakit(self.file, &[&["apply", "--yes", "--host", &context], options].concat()).await
+    }
+
+    fn image(&self) -> &'a str {
+        self.file.cluster.test_image.as_deref().unwrap_or(growth::TEST_IMAGE)
     }
 
     async fn call_with_image(&mut self, what: &str, function: &str) {
-        let image = shell_quote(self.file.cluster.test_image.as_deref().unwrap_or(growth::TEST_IMAGE));
+        let image = shell_quote(self.image());
         self.until(what, async |it| it.workload.call(&format!("{function} {image}")).await).await;
     }
 
@@ -229,23 +283,41 @@ impl<'a> Scenario<'a> {
         child::infrakit(self.file, &["cluster", "create", "--yes", LONG.0]).await?;
         self.call_with_image("the workload exists", "deploy").await;
         self.workload.start_writing();
+        if !self.pool().is_control_plane() && !self.pool().discards_data {
+            self.start_volume().await;
+        }
         Ok(format!("created cluster `{}`", self.file.name))
     }
 
     /// The provider keeps listing the machine as running, so only health checks and healing can bring the node back.
     async fn kill_worker(&mut self) -> Result<String, Failure> {
-        let file = self.file;
-        let (worker, jump) =
-            (self.machines(self.pool()).await.remove(0), self.machines(&file.cluster.control_plane).await);
-        // A reboot must not help. An existing host has to be usable after its reset.
-        let fault = if file.blueprint.features().hosts { "break_host" } else { "break_node" };
-        file.logins().remote(&worker, jump.first())?.run(&self.workload.script(fault)).await?;
+        let worker = match &self.volume {
+            Some(volume) => volume.worker.clone(),
+            None => self.machines(self.pool()).await.remove(0),
+        };
+        // A reboot should not help. But an existing host has to be usable after its reset, also if the drill is interrupted, and no
+        // such fault leaves a node that can return to its volume.
+        let fault = match (self.file.blueprint.features().hosts, &self.volume) {
+            (false, _) => "break_node",
+            (true, None) => "break_host",
+            (true, Some(_)) => "stop_node",
+        };
+        self.call_on(&worker, "the worker's runtime is stopped", fault).await;
         let began = Instant::now();
         self.until_groups("the managers notice the dead worker", |_, it| !is_ready(it, &worker)).await;
         let noticed = began.elapsed().as_secs();
-        self.until_groups("the worker is replaced", |it, groups| it.is_whole && !is_ready(groups, &worker))
-            .await;
-        Ok(format!("noticed after {noticed}s, and replaced"))
+        let has_capacity = |_: &Growth, all: &[pb::Group]| all.iter().all(|it| it.ready >= it.desired);
+        let groups = self.until_groups("the worker is replaced or restarted", has_capacity).await;
+        if is_ready(&groups, &worker) {
+            return Ok(format!("noticed after {noticed}s, and restarted"));
+        }
+        if self.volume.is_none() {
+            return Ok(format!("noticed after {noticed}s, and replaced"));
+        }
+        self.call_on(&worker, "the worker with the local volume is repaired", "repair_node").await;
+        self.until_groups("the repaired worker is taken back", |_, it| is_ready(it, &worker)).await;
+        self.machines(self.pool()).await;
+        Ok(format!("noticed after {noticed}s, replaced, and taken back after its repair"))
     }
 
     async fn kill_leader(&mut self) -> Result<String, Failure> {
@@ -263,14 +335,15 @@ impl<'a> Scenario<'a> {
     async fn apply_bad_change(&mut self) -> Result<String, Failure> {
         let (file, pool) = (self.file, self.pool());
         let (group, before) = (group_name(&file.name, &pool.name), self.machines(pool).await);
-        match self.apply(&copy::with_bad_change(file, pool)).await {
+        match self.apply(&copy::with_bad_change(file, pool), &[CONSENT]).await {
             // Existing hosts are asked beforehand whether they can install the version.
             Err(failure) if failure.exit == report::INVALID_FILE && file.blueprint.features().hosts => {
-                self.apply(&file.properties).await?;
+                self.apply(&file.properties, &[]).await?;
                 return Ok("the change was refused before it replaced a machine".to_owned());
             }
             applied => applied?,
         }
+        self.volume.iter_mut().for_each(|it| it.is_expendable = true);
         let is_stopped = |all: &[pb::Group]| all.iter().any(|it| it.id == group && has_stopped(it));
         let has_failed = |all: &[pb::Group]| slots(all).any(growth::has_failed_boot);
         let groups =
@@ -278,7 +351,7 @@ impl<'a> Scenario<'a> {
         if !has_failed(&groups) {
             return Err(stopped_rollout(&groups));
         }
-        self.apply(&copy::with_short_deadline(file, pool)).await?;
+        self.apply(&copy::with_short_deadline(file, pool), &[CONSENT]).await?;
         let groups = self.until_groups("the rollout stops", |_, it| is_stopped(it)).await;
         let kept = before.iter().filter(|it| is_ready(&groups, it)).count();
         if kept == 0 {
@@ -288,8 +361,15 @@ impl<'a> Scenario<'a> {
             ))
             .remedy("give the pool a second machine, or room for a surge"));
         }
-        self.apply(&file.properties).await?;
+        self.apply(&file.properties, &[]).await?;
         Ok(format!("the rollout stopped, and {kept} of {} machines kept working", before.len()))
+    }
+
+    /// Checks that the managers refuse the command, which would destroy the local volume.
+    async fn check_needs_consent(&mut self, command: &str) -> Result<(), Failure> {
+        let script = format!("{command} >&2; [ $? = {} ]", report::REFUSED);
+        let what = format!("a rollout that destroys the local volume was not refused without {CONSENT}");
+        self.session().await?.remote.run(&script).await.map(drop).map_err(|it| Failure { what, ..it })
     }
 
     async fn roll(&mut self) -> Result<String, Failure> {
@@ -297,7 +377,12 @@ impl<'a> Scenario<'a> {
         let old = BTreeSet::from_iter(slots(&before).map(|it| &it.instance));
         for group in &before {
             let restart = format!("/usr/bin/infrakit -H {SOCKET} rollout restart {}", shell_quote(&group.id));
-            self.session().await?.remote.run(&restart).await?;
+            let groups = std::slice::from_ref(group);
+            if let Some(volume) = self.volume.as_mut().filter(|it| is_member(groups, &it.worker)) {
+                volume.is_expendable = true;
+                self.check_needs_consent(&restart).await?;
+            }
+            self.session().await?.remote.run(&format!("{restart} {CONSENT}")).await?;
         }
         let has_ended = |growth: &Growth, all: &[pb::Group]| {
             all.iter().any(has_stopped) || growth.is_whole && slots(all).all(|it| !old.contains(&it.instance))

@@ -17,6 +17,8 @@ use crate::report::Failure;
 
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Stopping or starting the runtime can take as long as systemd allows.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -45,30 +47,39 @@ impl<'a> Workload<'a> {
         Self { file, account, machine, turn, last_write, statistics, acknowledged }
     }
 
-    pub(super) fn script(&self, command: &str) -> String {
+    fn script(&self, command: &str) -> String {
         let is_kubernetes = self.file.cluster.is_kubernetes();
         [if is_kubernetes { include_str!("kubernetes.sh") } else { include_str!("swarm.sh") }, command]
             .concat()
     }
 
+    /// The control-plane machine that has last answered, or else the next one.
+    async fn machine(&self) -> Result<Description, Failure> {
+        if let Some(known) = self.machine.borrow().clone() {
+            return Ok(known);
+        }
+        let all = self.account.control_plane_in(&self.account.machines().await?);
+        let turn = self.turn.replace(self.turn.get() + 1);
+        let next = all.get(turn % all.len().max(1)).cloned();
+        next.ok_or_else(|| Failure::new("the drill's cluster has no control-plane machine"))
+    }
+
     /// Runs a command on a control-plane machine. After a failure, the next call uses another one.
     pub(super) async fn call(&self, command: &str) -> Result<String, Failure> {
-        let known = self.machine.borrow().clone();
-        let machine = match known {
-            Some(it) => it,
-            None => {
-                let all = self.account.control_plane_in(&self.account.machines().await?);
-                let turn = self.turn.replace(self.turn.get() + 1);
-                all.get(turn % all.len().max(1))
-                    .cloned()
-                    .ok_or_else(|| Failure::new("the drill's cluster has no control-plane machine"))?
-            }
-        };
+        let machine = self.machine().await?;
         let remote = self.file.logins().remote(&machine, None)?;
         let result = timeout(CALL_TIMEOUT, remote.run(&self.script(command))).await;
         let result = result.unwrap_or_else(|_| Err(Failure::new(format!("{} does not answer", machine.id))));
         self.machine.replace(result.is_ok().then_some(machine));
         result
+    }
+
+    /// Runs a command on a worker, through a control-plane machine.
+    pub(super) async fn call_on(&self, worker: &Description, command: &str) -> Result<String, Failure> {
+        let jump = self.machine().await?;
+        let remote = self.file.logins().remote(worker, Some(&jump))?;
+        let result = timeout(WORKER_TIMEOUT, remote.run(&self.script(command))).await;
+        result.unwrap_or_else(|_| Err(Failure::new(format!("{} does not answer", worker.id))))
     }
 
     pub(super) fn start_writing(&self) {
