@@ -201,14 +201,23 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
     };
     let troubles = group.conditions.iter().filter(|it| it.is_trouble() && !asked && !is_told(it));
     let mut links: Vec<Link> = troubles.map(condition).collect();
-    if is_at_rest {
+    // A preserved instance has no slot, so its group can converge while the instance waits for an operator.
+    let has_left_slot = |instance: &str| {
+        let is_in_slot = |event: &pb::Event| members.iter().any(|it| it.slot == event.slot);
+        known.events.iter().any(|it| it.instance == instance && is_in_slot(it))
+    };
+    let is_about_preserved =
+        |wait: &pb::Wait| group.preserved.contains(&wait.subject) && (!asked || has_left_slot(&wait.subject));
+    if is_at_rest && !group.waits.iter().any(is_about_preserved) {
         links.push(as_declared(known, members, asked));
         return links;
     }
     // What stops the whole group stops this member.
     let about = |wait: &&pb::Wait| {
         let is_own = |it: &&pb::Slot| wait.subject == it.slot || wait.subject == it.instance;
-        stops_the_group(wait) || !wait.subject.is_empty() && members.iter().any(is_own)
+        stops_the_group(wait)
+            || is_about_preserved(wait)
+            || !wait.subject.is_empty() && members.iter().any(is_own)
     };
     let all = waits_in_order(group);
     let own: Vec<&pb::Wait> = all.iter().copied().filter(|wait| asked && about(wait)).collect();

@@ -82,6 +82,17 @@ fn a_group_at_rest_says_so_and_since_when() {
 }
 
 #[test]
+fn a_converged_group_and_the_former_slot_report_the_wait_of_a_preserved_instance() {
+    let mut known = web();
+    let reason = "PreservedWithVolumes";
+    known.group.preserved = vec!["i-9".into()];
+    known.group.waits = vec![pb::Wait { reason: reason.into(), subject: "i-9".into(), ..Default::default() }];
+    for (slot, last) in [(None, reason), (Some("1"), reason), (Some("0"), "AsDeclared")] {
+        assert_eq!(chain(&known, slot).pop().unwrap().reason, last, "{slot:?}");
+    }
+}
+
+#[test]
 fn the_chain_of_a_group_leads_over_the_slot_that_it_waits_for() {
     let links = chain(&unwell(), None);
     assert_eq!(
