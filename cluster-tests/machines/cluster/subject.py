@@ -113,7 +113,8 @@ class Cluster:
 
     def ensure_database(self):
         """It runs in the highest slot, which scale-in would otherwise remove first."""
-        if workers := self.servers(POOL):
+        workers = self.servers(POOL)
+        if workers and ORDERS not in self.databases.all():
             self.databases.ensure(ORDERS, max(workers, key=self.member))
 
     def delete(self):
