@@ -203,7 +203,7 @@ def restore_with_data(cluster):
         retired = re.search(r"to retire: (\S+)", output)[1]
         active = on(holder, "systemctl is-active infrakit kubelet; docker node ls -q 2>/dev/null", codes=range(256)).split()
         check(set(active) == {"inactive"}, f"the retired machine still runs the old cluster: {active}")
-        LAPTOP.show("infrakit", "--host", cluster.name, "instance", "destroy", retired, "--yes", succeeds=False)
+        LAPTOP.show("infrakit", "--host", cluster.name, "instance", "destroy", retired, "--yes", "--keep-size", succeeds=False)
         cluster.databases.give_up("certificates")
         cluster.infrakit("instance", "destroy", retired, "--yes", "--allow-data-loss")
     elif cluster.is_kubernetes:
