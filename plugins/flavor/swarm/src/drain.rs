@@ -28,16 +28,10 @@ const PAUSE: Duration = Duration::from_millis(300);
 const GRACE_MARGIN: Duration = Duration::from_secs(30);
 /// The label of a node with the time since when it is drained. It outlasts this process.
 const SINCE: &str = "infrakit_drained";
-/// The label of a node that has been in maintenance. It stays afterwards: see [`may_return`].
+/// The label of a node that has been in maintenance. It stays afterwards.
 const MAINTAINED: &str = "infrakit_maintained";
 /// The label with the availability to which a node returns after its maintenance, unless that is `active`.
 const RETURNS_TO: &str = "infrakit_returns_to";
-
-/// Whether the machine of a node that is down may still exist, although another instance has its former slot. A member of a warm
-/// pool leaves its slot, and later returns to any free slot. A manager is no such case, and would count for the quorum.
-pub(crate) fn may_return(node: &Node) -> bool {
-    node.manager.is_none() && node.spec.labels.contains_key(MAINTAINED)
-}
 
 /// Whether a user has drained or paused the node with Docker, also if a drain of ours has followed.
 pub(crate) fn is_drained_by_user(node: &Node) -> bool {

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use crate::address::Address;
 use crate::config::Config;
 use crate::docker::Remote;
-use crate::drain::{self, Drain};
-use crate::engine::{Engine, Node, State};
+use crate::drain::Drain;
+use crate::engine::{Engine, Node, Role, State};
 use crate::link;
 use crate::properties::Properties;
 use crate::rotation::Issued;
@@ -116,7 +116,13 @@ impl Known {
 
     /// Takes the nodes of those out of the Swarm that were there before this instance, and are down: nobody drains a machine
     /// that is lost, and as a manager it would count for the quorum for ever.
-    pub(crate) fn bury(self: &Arc<Self>, instance: &Description, nodes: &[Node], patience: Duration) {
+    pub(crate) fn bury(
+        self: &Arc<Self>,
+        role: Role,
+        instance: &Description,
+        nodes: &[Node],
+        patience: Duration,
+    ) {
         let own = link::of(&instance.tags);
         let has_joined = nodes
             .iter()
@@ -124,7 +130,9 @@ impl Known {
         // One that was adopted had another link, and its successor has its address.
         let address =
             instance.logical_id.as_ref().and_then(|id| id.as_str().parse().ok()).filter(|_| has_joined);
-        let before = link::before(&instance.tags);
+        // An earlier worker of the slot may still exist, preserved for its volumes or in a warm pool, and needs its node to return.
+        // `Flavor.Lost` removes that node when the machine is gone.
+        let before = if role == Role::Manager { link::before(&instance.tags) } else { Vec::new() };
         let succeeds_seed = has_joined
             && has_first_slot(&instance.tags)
             && Who::is(instance).among(nodes).iter().any(|it| it.manager.is_some())
@@ -137,9 +145,7 @@ impl Known {
         };
         // Its engine was ended as it joined, and has joined as another node since, or never.
         let never_came = |it: &Node| it.hostname.is_empty() && it.labels.is_empty() && it.manager.is_none();
-        let is_left = |it: &&Node| {
-            it.state == State::Down && !drain::may_return(it) && (was_there(it) || never_came(it))
-        };
+        let is_left = |it: &&Node| it.state == State::Down && (was_there(it) || never_came(it));
         for node in nodes.iter().filter(is_left) {
             let mut lost = self.lost.lock().expect("nobody panics while holding this");
             let known = lost.entry(node.id.clone()).or_insert(Lost { since: Instant::now(), tried: None });

@@ -313,7 +313,7 @@ impl Flavors for Nodes {
             // That nobody can be asked says nothing about the instance.
             Err(trouble) => return Ok(Verdict::new(Health::Unknown, trouble.to_string())),
         };
-        known.bury(instance, &nodes, self.engines.config.drain);
+        known.bury(self.role, instance, &nodes, self.engines.config.drain);
         let who = Who::is(instance);
         if self.reconnects(&read) {
             reconnect::contact(&known.engine, &who, &nodes);

@@ -254,6 +254,9 @@ async fn the_node_of_a_stopped_machine_stays_although_another_has_its_slot() {
         }
         assert_eq!(fake.ids(), ["warm", "next"]);
     };
+    // A worker with volumes is preserved without a drain.
+    stop_for_long().await;
+    fake.world().nodes[0].state = State::Ready;
     assert_eq!(workers.enter_maintenance(&properties, &warm).await, Ok(()));
     stop_for_long().await;
     assert_eq!(workers.enter_maintenance(&properties, &warm).await, Ok(()), "the call is repeated");
