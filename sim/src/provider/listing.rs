@@ -90,7 +90,6 @@ impl Provider {
                 lists_within,
                 resumes: self.has_open_creations,
                 restarts: self.local_data.is_some(),
-                ..Default::default()
             },
             unreachable: down.into_iter().map(|zone| (zone, "the zone is down".to_owned())).collect(),
             min_interval: Duration::ZERO,

@@ -300,7 +300,7 @@ impl Creation {
             match backups::take_on(&session.remote).await {
                 Ok(taken) => {
                     steps.done(&backups::describe(&taken));
-                    if declared.is_some() && backup.is_none() {
+                    if declared.is_some() && restore.is_none() {
                         backups::check_outlives_machine(&applied, &taken)?;
                     }
                 }

@@ -49,6 +49,8 @@ pub(super) async fn order_with_consent(
             ..Default::default()
         };
         let it = client.call(async |c| c.members().order(request.clone()).await).await?;
+        let is_preserved = it.slot.is_empty() && order == Order::Destroy;
+        let what = if is_preserved { "is no longer preserved, and will be destroyed" } else { what };
         output::done(global.output, &format!("{}: {} {what}", place(&it), it.instance))?;
         ordered.push(it);
     }

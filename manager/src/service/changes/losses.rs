@@ -1,5 +1,6 @@
 //! Finds the volumes that a change set would destroy.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -82,8 +83,8 @@ impl Service {
             if let Danger::Outdated(template) = danger
                 && asks_plugins
             {
-                if !in_place.contains_key(&template) {
-                    in_place.insert(template, self.is_updated_in_place(group, template, spec).await);
+                if let Entry::Vacant(entry) = in_place.entry(template) {
+                    entry.insert(self.is_updated_in_place(group, template, spec).await);
                 }
                 if in_place[&template] {
                     continue;

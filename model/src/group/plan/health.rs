@@ -207,6 +207,10 @@ impl Planner<'_> {
             // `remediate` adds one wait for all of them.
             return;
         }
+        if self.mark_of(member).maintenance.is_some() {
+            // Its wait is that of the maintenance.
+            return;
+        }
         let message = match sample {
             Some(sample) if is_flapping && sample.message.is_empty() => {
                 "its health checks alternate between passing and failing".to_owned()

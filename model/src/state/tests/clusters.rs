@@ -55,7 +55,13 @@ fn only_a_restore_changes_the_location() {
         refusal(&mut machine, moved.clone()),
         "cluster/prod: Provider.Location cannot change from `nbg1` to `fsn1`"
     );
-    machine.state.begin_rebuild(&"prod-control-plane".into(), &key("resource/prod").unwrap(), &|_| false);
+    let rebuild = crate::state::Rebuild {
+        control_plane: &"prod-control-plane".into(),
+        old_machines: &[],
+        resources: &key("resource/prod").unwrap(),
+        is_gone: &|_| false,
+    };
+    machine.state.begin_rebuild(&rebuild, LogId::default());
     assert_eq!(refusal(&mut machine, moved), "");
 }
 

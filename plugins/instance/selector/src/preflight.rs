@@ -56,6 +56,16 @@ impl Preflight for Selectors {
         Err(Error::invalid(causes(&objections)))
     }
 
+    /// A successor may be placed in any open choice.
+    async fn probe(&self, subtype: &str, spec: &InstanceSpec, script: &str) -> Result<(), Error> {
+        let selector = self.named(subtype)?;
+        let open = selector.choices.all.iter().filter(|it| it.weight > 0);
+        let results = join_all(open.map(|it| selector.probe_in(it, spec, script))).await;
+        // As in `check`, a zone that is down must not refuse a change.
+        let is_verdict = |it: &Error| matches!(it.class, Class::InvalidSpec | Class::Unsure);
+        results.into_iter().filter_map(Result::err).find(is_verdict).map_or(Ok(()), Err)
+    }
+
     /// Reports the choices that do not answer. `infrakit doctor` gets the findings of the others from those plugins.
     async fn diagnose(&self) -> Result<Vec<Finding>, Error> {
         let mut greetings = BTreeMap::new();
@@ -80,6 +90,12 @@ impl Selector {
     async fn check_in(&self, choice: &Choice, spec: &InstanceSpec) -> Result<(), Error> {
         let Some(client) = self.choices.serving(choice, PREFLIGHT).await? else { return Ok(()) };
         client.check(choice.name.subtype(), &spec_for(choice, spec)?).await
+    }
+
+    async fn probe_in(&self, choice: &Choice, spec: &InstanceSpec, script: &str) -> Result<(), Error> {
+        let Ok(Some(client)) = self.choices.serving(choice, PREFLIGHT).await else { return Ok(()) };
+        let Ok(spec) = spec_for(choice, spec) else { return Ok(()) };
+        client.probe(choice.name.subtype(), &spec, script).await
     }
 
     async fn diagnose_choice(&self, choice: &Choice) -> Option<Finding> {

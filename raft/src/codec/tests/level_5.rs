@@ -1,7 +1,9 @@
 //! What feature level 5 can write.
 
 use model::LogIndex;
-use model::objects::change::PruneRequest;
+use model::objects::ObjectSpec;
+use model::objects::change::{ObjectDeclaration, PruneRequest};
+use model::objects::cluster::Requirement;
 use model::volumes::{GroupVolumes, Holding, UNREPORTED, VolumeRef, VolumeReport};
 
 use super::*;
@@ -71,7 +73,20 @@ pub(super) fn changes() -> Vec<Change> {
             renames: Default::default(),
         },
         Change::Report(round().with_facts([Fact::Returned { instance: of_compute("i-0") }])),
+        confirmed_change(),
     ]
+}
+
+fn confirmed_change() -> Change {
+    let key = model::objects::key("pool/a").expect("a key");
+    let spec = ObjectSpec { key, document: Opaque::from_json("{}"), relations: Default::default() };
+    Change::DeclareObjects {
+        objects: vec![ObjectDeclaration { confirmed: Requirement::ALL.into(), ..spec.into() }],
+        groups: Vec::new(),
+        origin: Default::default(),
+        prune: None,
+        renames: Default::default(),
+    }
 }
 
 #[test]
