@@ -96,6 +96,7 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
 }
 
 /// `None` for an empty answer.
+#[expect(clippy::print_stderr, reason = "a prompt is no log line")]
 fn ask(question: &str) -> Option<String> {
     eprint!("{question}: ");
     let answer = std::io::stdin().lines().next()?.ok()?;
@@ -103,7 +104,7 @@ fn ask(question: &str) -> Option<String> {
 }
 
 fn offer_bucket(args: &mut InitArgs) {
-    eprintln!("Without a bucket, the cluster's backups are lost with its control-plane machines.");
+    crate::report::note("without a bucket, the cluster's backups are lost with its control-plane machines");
     args.backups = ask("Bucket for backups, such as s3://BUCKET/prod (Enter to skip)");
     if args.backups.as_ref().is_some_and(|it| it.starts_with("s3://")) {
         args.backups_endpoint = ask("URL of its service (Enter for AWS)");

@@ -63,7 +63,7 @@ impl OldMachine {
                 current.get(id).cloned().or(machine.volumes).or_else(|| backup.get(id).cloned());
             machine
         };
-        join_all(machines.iter().map(|it| inspect(it))).await
+        join_all(machines.iter().map(inspect)).await
     }
 
     fn from_inspection(instance: Description, output: Result<String, Failure>) -> Self {
