@@ -20,6 +20,9 @@ pub(crate) async fn report(
     let (history, about) = tokio::try_join!(engine.history(), engine.about())?;
     let index = NodeIndex::new(&history.nodes);
     let mut usage_by_node = usage_by_node(&history);
+    // Many Swarms keep all their managers drained, so that they run no tasks. Those managers must still be healed.
+    let mut managers = history.nodes.iter().filter(|it| it.manager.is_some() && !is_booting(it));
+    let has_dedicated_managers = managers.all(drain::is_drained_by_user);
     let mut reports = Vec::new();
     for member in members {
         // A machine that has joined again also has the volumes of its earlier nodes.
@@ -33,7 +36,9 @@ pub(crate) async fn report(
             // After the tasks, so that the volume of a task that has ended is missing only if it was deleted.
             correct(&mut usage, &member.known, &engine.volumes().await?);
         }
-        reports.push(member_report(member, current, usage));
+        let mut report = member_report(member, current, usage);
+        report.in_maintenance &= !(has_dedicated_managers && current.manager.is_some());
+        reports.push(report);
     }
     Ok(reports)
 }

@@ -181,6 +181,15 @@ async fn a_large_group_costs_one_list_and_a_member_without_a_node_gets_no_report
     assert!(report(&fake, &members).await.is_err());
 }
 
+#[tokio::test]
+async fn managers_that_are_all_drained_are_not_in_maintenance() {
+    let fake = Fake::of(vec![fake::manager("a", "a", true), fake::manager("b", "b", true)]);
+    for (drained, expected) in [(0, true), (1, false)] {
+        fake.world().nodes[drained].spec.availability = Availability::Drain;
+        assert_eq!(report_of(&fake, "a", &[]).await.in_maintenance, expected);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_a_users_drain_or_pause_is_maintenance() {
     let turn = tokio::sync::Mutex::default();
