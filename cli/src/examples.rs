@@ -125,6 +125,7 @@ const EXAMPLES: &[&str] = &[
     "instance activate web/3",
     "instance confirm-loss vol-0123",
     "instance destroy web/3 --shrink",
+    "instance forget-volume web/3 volume/db",
     "flavor validate vanilla properties.yaml --size 3",
     "flavor prepare vanilla properties.yaml --logical-ids db-1,db-2",
     "flavor healthy vanilla properties.yaml simulator i-0123",
