@@ -48,6 +48,14 @@ const MAX_SPECULATIVE_OUTCOMES: usize = 64;
 const FIRST_PAUSE: Millis = Millis(500);
 const LAST_PAUSE: Millis = Millis::seconds(30);
 
+/// The state of a group's regular inspections.
+#[derive(Default)]
+struct Inspections {
+    /// The target template during the latest inspection, and when that began.
+    last: Option<(Revision, Timestamp)>,
+    is_running: bool,
+}
+
 /// One group's loop, in one term.
 pub(super) struct Reconciler<W> {
     id: GroupId,
@@ -83,7 +91,7 @@ pub(super) struct Reconciler<W> {
     /// The flavors and last descriptions of members that are missing from the listings.
     last_seen: BTreeMap<InstanceRef, (model::Part, model::Description)>,
     reviews: Reviews,
-    inspections: volumes::Inspections,
+    inspections: Inspections,
     comparing: BTreeSet<(Revision, Revision)>,
     /// Members whose flavor has brought them to this template, and has still to call them healthy.
     brought: BTreeMap<InstanceRef, Revision>,

@@ -105,4 +105,13 @@ impl Provider {
         }
         Ok(())
     }
+
+    /// The invariant: the managers destroy a volume only with the operator's consent.
+    fn check_local_data(&mut self, machine: &InstanceRef) {
+        let Some(data) = &mut self.local_data else { return };
+        let lost = Vec::from_iter(data.on(machine).filter(|it| !it.is_expendable).map(|it| it.name.clone()));
+        if !lost.is_empty() && self.existing().any(|it| it.at == *machine) {
+            self.violate(format!("{machine} was destroyed with {}, without consent", lost.join(" and ")));
+        }
+    }
 }

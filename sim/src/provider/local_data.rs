@@ -7,8 +7,6 @@ use manager::{Volume, VolumeQuery, VolumeReport};
 use model::InstanceRef;
 use tokio::time::Instant;
 
-use super::state::Provider;
-
 /// How long a workload takes from being scheduled to its first acknowledged write.
 const START_TIME: Duration = Duration::from_secs(3);
 
@@ -89,16 +87,5 @@ impl LocalData {
             }
         };
         Ok(queries.iter().filter(has_node).map(report).collect())
-    }
-}
-
-impl Provider {
-    /// The invariant: the managers destroy a volume only with the operator's consent.
-    pub(super) fn check_local_data(&mut self, machine: &InstanceRef) {
-        let Some(data) = &mut self.local_data else { return };
-        let lost = Vec::from_iter(data.on(machine).filter(|it| !it.is_expendable).map(|it| it.name.clone()));
-        if !lost.is_empty() && self.existing().any(|it| it.at == *machine) {
-            self.violate(format!("{machine} was destroyed with {}, without consent", lost.join(" and ")));
-        }
     }
 }

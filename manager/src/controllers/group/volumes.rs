@@ -6,10 +6,10 @@ use model::failpoints::{Protection, is_left_out};
 use model::intent::{Reason, Task};
 use model::state::Lifecycle;
 use model::volumes::UNREPORTED;
-use model::{GroupState, InstanceRef, Millis, Revision, Timestamp};
+use model::{GroupState, InstanceRef, Millis, Timestamp};
 use spi::interface::VOLUMES;
 
-use super::{Completion, Reconciler};
+use super::{Completion, Inspections, Reconciler};
 use crate::controllers::caught::{DEFECT, caught};
 use crate::controllers::shared::Shared;
 use crate::task::SpawnBoxed;
@@ -21,14 +21,6 @@ const AWAITED_INTERVAL: Millis = Millis::seconds(1);
 const IDLE_INTERVAL: Millis = Millis::seconds(10);
 /// A flavor that reports nothing begins to do so only with a new template or an upgrade of its plugin.
 const NO_REPORTS_INTERVAL: Millis = Millis::seconds(300);
-
-/// The state of a group's regular inspections.
-#[derive(Default)]
-pub(super) struct Inspections {
-    /// The target template during the latest inspection, and when that began.
-    last: Option<(Revision, Timestamp)>,
-    pub(super) is_running: bool,
-}
 
 /// The last look at an instance that is about to be destroyed.
 pub(super) struct FinalCheck {

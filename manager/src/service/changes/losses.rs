@@ -8,19 +8,10 @@ use model::command::Declaration;
 use model::state::Danger;
 use model::{GroupSpec, GroupState, Revision, Spec, State};
 
-use super::set::ChangeSet;
+use super::set::{ChangeSet, Endangered};
 use crate::service::Service;
 use crate::service::volumes::Losses;
 use crate::world::World;
-
-/// The volumes that a change destroys if it has the consent.
-#[derive(Default)]
-pub(super) struct Endangered {
-    pub(super) volumes: Losses,
-    /// False if an earlier change is already waiting for all of them. They then do not refuse this one, so that a pipeline can apply
-    /// an unchanged file. Nor are they part of a consent that this change needs for anything else.
-    pub(super) are_new: bool,
-}
 
 impl Service {
     /// Brings the record of every group up to date that the change declares or may prune.

@@ -13,7 +13,16 @@ use model::problem::excerpt;
 use model::{Change, GroupId, ObjectKey, Revision, State};
 use raft::Published;
 
-use super::losses::Endangered;
+use crate::service::volumes::Losses;
+
+/// The volumes that a change destroys if it has the consent.
+#[derive(Default)]
+pub(super) struct Endangered {
+    pub(super) volumes: Losses,
+    /// False if an earlier change is already waiting for all of them. They then do not refuse this one, so that a pipeline can apply
+    /// an unchanged file. Nor are they part of a consent that this change needs for anything else.
+    pub(super) are_new: bool,
+}
 
 /// The specs to store and the apply set to prune, with the caller's consents and conditions.
 #[derive(Default)]
