@@ -108,7 +108,7 @@ async fn no_command_destroys_a_volume_without_consent() {
         ("apply -", spec(2, "v2")),
         ("apply -", spec(0, "v1")),
         ("apply - --applyset prod --prune --yes", group("other", 1, "v1")),
-        ("group scale web 0 --yes", String::new()),
+        ("group scale web 0", String::new()),
         ("rollout restart web", String::new()),
         ("instance replace web/1", String::new()),
         ("instance destroy web/1 --keep-size --yes", String::new()),
@@ -164,9 +164,16 @@ async fn a_volume_stays_on_record_until_it_is_given_up() {
     bed.orchestrator.0.lock().unwrap().is_down = true;
     assert_refused(cluster, 6, "instance replace web/1", "", "volume/db");
 
-    assert_refused(cluster, 4, "instance forget-volume web/1 volume/typo --yes", "", "volume/db");
+    assert_refused(
+        cluster,
+        4,
+        "instance forget-volume web/1 volume/typo --yes",
+        "",
+        "no volume `volume/typo`",
+    );
     run(cluster, 0, "instance forget-volume web/1 volume/db --yes", "");
-    run(cluster, 0, "instance replace web/1", "");
+    assert_refused(cluster, 6, "instance replace web/1", "", "has not reported");
+    run(cluster, 0, "apply -", &spec(2, "v2"));
     until("the destroy waits for the flavor", async || {
         run(cluster, 0, "events group/web", "").contains("the orchestrator is down").then_some(())
     })

@@ -241,6 +241,11 @@ impl Story {
     fn step(&mut self) -> bool {
         self.now = self.now + Millis(1000);
         self.look();
+        self.act()
+    }
+
+    /// A step without a new look.
+    fn act(&mut self) -> bool {
         let plan = self.plan();
         let report = plan.report(&web(), (self.group().revision, self.group().target), TERM, []);
         if report.is_empty() {

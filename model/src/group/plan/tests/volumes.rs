@@ -76,11 +76,15 @@ fn fail(story: &mut Story, instance: &InstanceRef) {
     story.now = story.now + UNHEALTHY_FOR;
 }
 
-/// Takes steps in which all members count as recently checked.
+/// Takes steps in which all members count as recently checked, and the unhealthy ones have never passed a check.
 fn heal(story: &mut Story) {
     for _ in 0..20 {
-        story.observed.asked_all_since = story.now + Millis(1000);
-        story.step();
+        story.now = story.now + Millis(1000);
+        story.look();
+        story.observed.asked_all_since = story.now;
+        let failing = story.observed.health.values_mut().filter(|it| it.health == Health::Unhealthy);
+        failing.for_each(|it| it.since = Timestamp(0));
+        story.act();
     }
 }
 
@@ -194,6 +198,7 @@ fn a_failed_member_is_preserved_and_taken_back_when_it_recovers() {
     assert!(successor != holder && exists(&story, &holder), "{:?}", story.plan());
     assert!(reasons(&story).contains(&"PreservedWithVolumes"), "{:?}", reasons(&story));
     assert!(names_the_volume(&story.apply(order(&holder, Order::Destroy))));
+    record(&mut story, vec![report_of(&successor, &[])]);
 
     recover(&mut story);
     assert_eq!(member(&story, 2), holder);
@@ -262,6 +267,7 @@ fn a_preserved_instance_is_destroyed_with_its_group() {
     let (mut story, holder) = group_with_holder(3);
     fail(&mut story, &holder);
     heal(&mut story);
+    assert!(story.group().care.preserved.contains_key(&holder));
     assert_eq!(
         story.apply(Change::Object { key: ObjectKey::group(&web()), verb: Verb::Destroy }),
         Answer::Done
