@@ -76,6 +76,15 @@ impl Link {
         }
     }
 
+    pub(super) fn of_wait(wait: &pb::Wait) -> Self {
+        Self {
+            until: wait.until_ms,
+            acts: wait.acts.clone(),
+            next: wait.next.clone(),
+            ..Self::new(Kind::Wait, &wait.reason, wait.message.clone())
+        }
+    }
+
     pub(super) fn into_message(self) -> pb::Step {
         pb::Step {
             at_ms: self.at,
@@ -234,13 +243,8 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
             None => kinds.push((wait, 1)),
         }
     }
-    links.extend(kinds.iter().take(MOST_WAITS).map(|(wait, times)| Link {
-        times: *times,
-        until: wait.until_ms,
-        acts: wait.acts.clone(),
-        next: wait.next.clone(),
-        ..Link::new(Kind::Wait, &wait.reason, wait.message.clone()).since(since(wait))
-    }));
+    let shown = kinds.iter().take(MOST_WAITS);
+    links.extend(shown.map(|(wait, times)| Link { times: *times, ..Link::of_wait(wait).since(since(wait)) }));
     let more = kinds.len().saturating_sub(MOST_WAITS) + group.more_waits as usize;
     if more > 0 {
         let what = format!("{more} more not shown; see `infrakit describe {}`", group.id);

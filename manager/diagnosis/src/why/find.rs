@@ -17,6 +17,8 @@ pub(super) enum Found<'a> {
         /// This cluster made it.
         own: bool,
     },
+    /// It has left its slot, and the group keeps it.
+    Preserved(&'a pb::Group),
     /// The events that are about it, oldest first.
     Past(Vec<&'a pb::Event>),
 }
@@ -31,6 +33,7 @@ pub(super) fn find<'a>(id: &str, groups: &'a [pb::Group], events: &'a [pb::Event
     for group in groups {
         let holds = group.slots.iter().filter(|it| it.instance == id);
         found.extend(holds.map(|it| Found::Member { group, slot: &it.slot }));
+        found.extend(group.preserved.iter().any(|it| it == id).then_some(Found::Preserved(group)));
         if group.strays.iter().chain(&group.own_strays).any(|it| it == id) {
             found.push(Found::Stray { group, own: group.own_strays.iter().any(|it| it == id) });
         }
@@ -51,6 +54,7 @@ pub(super) fn summary(id: &str, found: &[Found<'_>]) -> String {
                 Some(format!("a member of `{}` in slot {slot} (plugin {})", group.id, group.instance_plugin))
             }
             Found::Stray { group, .. } => Some(format!("a stray instance of group `{}`", group.id)),
+            Found::Preserved(group) => Some(format!("a preserved instance of group `{}`", group.id)),
             Found::Past(_) => None,
         })
         .collect();
@@ -89,6 +93,10 @@ impl Found<'_> {
                 let link = Link::new(Kind::Slot, "Stray", what).since(None);
                 vec![Link { acts: "Operator".to_owned(), next, ..link }]
             }
+            Found::Preserved(group) => {
+                let waits = group.waits.iter().filter(|it| it.subject == id);
+                waits.map(|it| Link::of_wait(it).since(None)).collect()
+            }
             Found::Past(events) => events[events.len().saturating_sub(MOST)..]
                 .iter()
                 .map(|it| {
@@ -112,6 +120,7 @@ impl Found<'_> {
                 ..of("Member", &group.id)
             },
             Found::Stray { group, own } => pb::Match { own: *own, ..of("Stray", &group.id) },
+            Found::Preserved(group) => of("Preserved", &group.id),
             Found::Past(events) => {
                 let (group, kind) = events.last().map(|it| (&*it.group, &*it.kind)).unwrap_or_default();
                 pb::Match { last_event: kind.to_owned(), ..of("Past", group) }
@@ -147,6 +156,23 @@ mod tests {
         let summary = summary("1", &found);
         assert!(summary.contains("`web` in slot 3 (plugin web-plugin)"), "{summary}");
         assert!(summary.contains("`db` in slot 3 (plugin db-plugin)"), "{summary}");
+    }
+
+    #[test]
+    fn a_preserved_instance_is_explained_by_its_wait() {
+        let wait = |subject: &str| pb::Wait {
+            subject: subject.into(),
+            message: subject.into(),
+            ..Default::default()
+        };
+        let groups = [pb::Group {
+            preserved: vec!["7".into()],
+            waits: vec![wait("1"), wait("7")],
+            ..group("web", "1", "9")
+        }];
+        let found = find("7", &groups, &[]);
+        assert_eq!(summary("7", &found), "7: a preserved instance of group `web`");
+        assert_eq!(Vec::from_iter(found[0].links("7").into_iter().map(|it| it.message)), ["7"]);
     }
 
     #[test]
