@@ -3,6 +3,7 @@
 use model::GroupSpec;
 use model::command::{Declaration, MemberOrder, Order, Steer};
 use model::spec::{OnFailure, Window, Windows};
+use model::volumes::{GroupVolumes, Holding, VolumeReport};
 use serde_json::json;
 
 use super::*;
@@ -56,6 +57,25 @@ async fn old_machines_are_replaced_once_and_one_at_a_time_unless_protected() {
     assert_eq!((calls(&world, CallKind::Destroy).len(), is_overdue(&manager)), (5, false));
     pass(600).await;
     assert_eq!(calls(&world, CallKind::Destroy).len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_with_volumes_holds_only_its_own_pool_until_it_is_protected() {
+    let (world, manager) = cluster(|_, _| {}).await;
+    let instance = manager.group("web").members().next().unwrap().clone();
+    let holding = Holding { volumes: [("volume db".to_owned(), Vec::new())].into(), survives_destroy: false };
+    let report =
+        VolumeReport { instance: instance.clone(), holding, released: [].into(), in_maintenance: false };
+    let news = GroupVolumes { group: "web".into(), reporting: Vec::new(), reports: vec![report] };
+    manager.propose(Change::ReportVolumes(news)).await;
+    pass(400).await;
+    assert_eq!((calls(&world, CallKind::Destroy).len(), is_overdue(&manager)), (3, true));
+
+    let order = MemberOrder { group: "web".into(), instance: instance.clone(), order: Order::Protect };
+    manager.propose(Change::Member(order)).await;
+    pass(200).await;
+    assert_eq!((calls(&world, CallKind::Destroy).len(), is_overdue(&manager)), (5, false));
+    assert!(manager.group("web").members().any(|it| *it == instance));
 }
 
 #[tokio::test(start_paused = true)]
