@@ -80,6 +80,8 @@ pub struct Work {
     pub refused_for: Duration,
     /// An autoscaler removes a healthy member, so no operator has accepted that its workloads may be killed.
     pub must_drain: bool,
+    /// The instance leaves its group with volumes that no user has given up.
+    pub has_volumes: bool,
     /// The whole group is being destroyed.
     pub group_ends: bool,
     /// The instance that is destroyed gets a successor, which may need its disks.

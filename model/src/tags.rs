@@ -40,6 +40,9 @@ pub const QUORUM: &str = "infrakit.quorum";
 /// `true` on an instance whose volumes stay on the machine when the instance is destroyed, such as a host that `ssh` resets.
 pub const KEEPS_VOLUMES: &str = "infrakit.keeps-volumes";
 
+/// `true` in the description that a flavor gets to drain an instance, if no user has given its volumes up. No provider stores it.
+pub const HAS_VOLUMES: &str = "infrakit.has-volumes";
+
 /// On the machines of a `cluster`: a [`ProtectionTag`](crate::state::ProtectionTag). It is no part of a template.
 pub const PROTECTION: &str = "infrakit.protection";
 

@@ -205,7 +205,10 @@ impl Plugins {
         let skip_drain =
             reason == Reason::SetAside || reason == Reason::RollingUpdate && work.spec.updating.skip_drain;
         if !skip_drain {
-            let (seen, is_listed) = self.for_drain(work, instance).await;
+            let (mut seen, is_listed) = self.for_drain(work, instance).await;
+            if work.has_volumes {
+                Arc::make_mut(&mut seen).tags.insert(tags::HAS_VOLUMES.to_owned(), "true".to_owned());
+            }
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
                 // Such a drain has a deadline of its own, such as the grace period of a workload.

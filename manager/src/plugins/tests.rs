@@ -198,6 +198,7 @@ impl Stage {
             seen: None,
             refused_for: std::time::Duration::ZERO,
             must_drain: false,
+            has_volumes: false,
             group_ends: false,
             is_replaced,
             previous: None,

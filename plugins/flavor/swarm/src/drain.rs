@@ -109,6 +109,19 @@ impl<'a> Drain<'a> {
         .await
     }
 
+    /// Fails if a drain would start a task elsewhere without its data. Swarm has already moved the tasks of a node that is down.
+    pub(crate) async fn check_forks_nothing(&self, who: &Who) -> Result<(), Error> {
+        self.in_time(async {
+            for node in who.among(&self.nodes().await?) {
+                if node.state == State::Ready && node.spec.availability != Availability::Drain {
+                    self.refuse_fork(node).await?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
     async fn refuse_fork(&self, node: &Node) -> Result<(), Error> {
         let schedule = self.answer(|| self.engine.schedule()).await?;
         let Some(task) = pinning::unpinned_tasks(&schedule).into_iter().find(|it| it.node_id == node.id)

@@ -374,7 +374,11 @@ impl Flavors for Nodes {
             tracing::warn!(instance = %instance.id, "{left}");
             return Ok(());
         }
-        Drain::new(&*known.engine, self.engines.config.drain, &known.demotion).run(&who).await
+        let drain = Drain::new(&*known.engine, self.engines.config.drain, &known.demotion);
+        if instance.tags.contains_key(tags::HAS_VOLUMES) {
+            drain.check_forks_nothing(&who).await?;
+        }
+        drain.run(&who).await
     }
 
     /// An instance without a link is known only by its address, which its successor may have by now.

@@ -197,10 +197,12 @@ async fn maintenance_stops_a_pinned_database_and_is_refused_for_an_unpinned_one(
     let error = drain.rest(&worker).await.expect_err("the data would fork");
     assert_eq!(error.class, Class::Conflict);
     assert!(error.message.contains("--constraint-add node.id==4 db"), "{error}");
+    assert_eq!(drain.check_forks_nothing(&worker).await, Err(error));
     assert_eq!(fake.world().nodes, before);
     assert_eq!(drain.rest(&Who::Link("b".into())).await, Ok(()), "that node has no data");
 
     fake.world().deploy("db", "4", database(&["node.id==4"]));
+    assert_eq!(drain.check_forks_nothing(&worker).await, Ok(()));
     assert_eq!(drain.rest(&worker).await, Ok(()));
     assert_eq!(fake.world().nodes[3].spec.availability, Availability::Drain);
 }
