@@ -87,6 +87,10 @@ pub(crate) fn local_mounts(task: &Task, service: Option<&Service>, node: Option<
         let source =
             node.and_then(|it| expand(source, task, service, it)).unwrap_or_else(|| source.to_owned());
         let name = local_name(mount, &source)?;
+        // The label of a reader, such as a backup job, says nothing about the data that others have written.
+        if is_cache_service && mount.read_only == Some(true) {
+            return None;
+        }
         // The task may be older than the label.
         let is_same = |it: &&Mount| it.typ == mount.typ && it.source == mount.source;
         let current = current_spec.into_iter().flat_map(mounts).find(is_same);

@@ -20,9 +20,10 @@ pub(crate) async fn report(
     let (history, about) = tokio::try_join!(engine.history(), engine.about())?;
     let index = NodeIndex::new(&history.nodes);
     let mut usage_by_node = usage_by_node(&history);
-    // Many Swarms keep all their managers drained, so that they run no tasks. Those managers must still be healed.
-    let mut managers = history.nodes.iter().filter(|it| it.manager.is_some() && !is_booting(it));
-    let has_dedicated_managers = managers.all(drain::is_drained_by_user);
+    // Many Swarms keep their managers drained, so that they run no tasks. Those must still be healed, also beside an active successor.
+    let managers = Vec::from_iter(history.nodes.iter().filter(|it| it.manager.is_some() && !is_booting(it)));
+    let drained = managers.iter().filter(|it| drain::is_drained_by_user(it)).count();
+    let has_dedicated_managers = drained * 2 > managers.len();
     let mut reports = Vec::new();
     for member in members {
         // A machine that has joined again also has the volumes of its earlier nodes.

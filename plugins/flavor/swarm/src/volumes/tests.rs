@@ -131,6 +131,14 @@ async fn a_cache_is_released_unless_another_service_keeps_data_in_it() {
 }
 
 #[tokio::test]
+async fn the_label_of_a_service_that_only_reads_a_volume_does_not_release_it() {
+    let fake = swarm_with(json!([{"Type": "volume", "Source": "data", "ReadOnly": true}]));
+    fake.world().services[0].spec.as_mut().expect("a spec").labels =
+        Some([(storage::MOVABLE.into(), "true".into())].into());
+    assert_eq!(report_of(&fake, "a", &["volume/data"]).await.released, [""; 0]);
+}
+
+#[tokio::test]
 async fn a_label_on_a_mount_also_covers_the_services_older_tasks() {
     let fake = swarm_with(json!([volume("data"), volume("logs")]));
     let cache =
@@ -182,9 +190,9 @@ async fn a_large_group_costs_one_list_and_a_member_without_a_node_gets_no_report
 }
 
 #[tokio::test]
-async fn managers_that_are_all_drained_are_not_in_maintenance() {
-    let fake = Fake::of(vec![fake::manager("a", "a", true), fake::manager("b", "b", true)]);
-    for (drained, expected) in [(0, true), (1, false)] {
+async fn managers_are_not_in_maintenance_if_most_of_them_are_drained() {
+    let fake = Fake::of(["a", "b", "c"].map(|it| fake::manager(it, it, true)).into());
+    for (drained, expected) in [(0, true), (1, false), (2, false)] {
         fake.world().nodes[drained].spec.availability = Availability::Drain;
         assert_eq!(report_of(&fake, "a", &[]).await.in_maintenance, expected);
     }
