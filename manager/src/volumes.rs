@@ -34,10 +34,9 @@ impl Inspection {
         let mut inspection = Self { group: group.clone(), instances };
         let members = group.roster.taken(None).flat_map(|(_, it)| it.instances());
         let members = members.filter(|it| it.health.is_settled() || group.volumes.exist_on(&it.instance));
-        let preserved = group.care.preserved.keys().filter(|it| group.volumes.exist_on(it));
-        let preserved =
-            preserved.map(|it| (it, group.volumes.set_aside.get(it).map_or(group.target, |it| it.template)));
-        for (instance, template) in members.map(|it| (&it.instance, it.template)).chain(preserved) {
+        // Not the machines that a restore has retired: the restored orchestrator knows only what they held at the time of the backup.
+        let set_aside = group.volumes.set_aside.iter().map(|(instance, it)| (instance, it.template));
+        for (instance, template) in members.map(|it| (&it.instance, it.template)).chain(set_aside) {
             if let Some(seen) = observed.seen(instance) {
                 inspection.add(instance, template, seen.description.unpack());
             }

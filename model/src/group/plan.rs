@@ -88,7 +88,7 @@ impl Planner<'_> {
     /// Adopts, scales, rolls out and heals, in this order.
     fn manage(&mut self) {
         self.adopt_instances();
-        self.watch_set_aside();
+        self.watch_preserved();
         let unnamed = match &self.group.spec.allocation {
             Allocation::Size(size) => {
                 self.converge_size(*size as usize);

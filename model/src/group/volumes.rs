@@ -13,6 +13,9 @@ use crate::problem::counted;
 pub const UNREPORTED: &str = "unreported";
 /// The name that stands for the volumes beyond [`MAX_VOLUMES`].
 pub const FURTHER: &str = "further";
+/// The name that stands for what a worker may have stored after the backup from which its cluster was restored. No flavor releases
+/// it, because the restored orchestrator does not know that data.
+pub const SINCE_BACKUP: &str = "since-backup";
 /// The most volumes that are recorded by name for one instance.
 pub const MAX_VOLUMES: usize = 128;
 /// A sentence names at most this many volumes.
@@ -173,6 +176,7 @@ impl Volumes {
 pub fn describe(name: &str, users: &[String]) -> String {
     match (name, users) {
         (UNREPORTED, _) => "data that its flavor has not reported".to_owned(),
+        (SINCE_BACKUP, _) => format!("data that may be newer than the restored backup (`{SINCE_BACKUP}`)"),
         (FURTHER, _) => format!("more than {MAX_VOLUMES} volumes"),
         (_, []) => name.to_owned(),
         _ => format!("{name} (used by {})", users.join(", ")),

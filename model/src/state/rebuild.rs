@@ -7,6 +7,7 @@ use super::context::Context;
 use super::destroyed::{Destroyed, Tombstone};
 use super::group::{GroupState, Paused};
 use crate::command::Actor;
+use crate::group::volumes::SINCE_BACKUP;
 use crate::ids::{Generation, GroupId, InstanceRef, LogId, ObjectKey};
 
 const ACTOR: &str = "the restore, until the first manager runs";
@@ -55,7 +56,9 @@ impl State {
             group.reserved_generations = old.last_generation();
             for (instance, generation) in old_machines {
                 group.care.preserved.insert(instance.clone(), self.time);
+                // The backup may be older than some of the machine's volumes.
                 group.volumes.presumed.insert(instance.clone());
+                old.volumes.holders.get(instance).into_iter().for_each(|it| group.volumes.add(instance, it));
                 group.reserved_generations = group.reserved_generations.max(*generation);
             }
             self.groups.insert(control_plane.clone(), Arc::new(group));
@@ -101,6 +104,14 @@ impl State {
                     });
                 }
             }
+        }
+    }
+
+    /// Records that a surviving worker may hold volumes that the backup does not know. It need not be a member yet.
+    pub fn presume_newer_volumes(&mut self, group: &GroupId, worker: &InstanceRef) {
+        if let Some(group) = self.groups.get_mut(group).map(Arc::make_mut) {
+            let holding = group.volumes.holders.entry(worker.clone()).or_default();
+            holding.volumes.insert(SINCE_BACKUP.to_owned(), Vec::new());
         }
     }
 

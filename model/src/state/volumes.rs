@@ -145,13 +145,14 @@ impl GroupState {
         self.volumes.expendable = self.volumes.expendable.clone().into_iter().filter(still_holds).collect();
     }
 
-    /// Ties the consents for these volumes to what endangers their instances now.
-    fn bind_consents(&mut self, volumes: &[VolumeRef]) {
-        let outdated = self.endangered().into_iter().filter(|(_, danger)| *danger != Danger::Removed);
-        let outdated = BTreeSet::from_iter(outdated.map(|(instance, _)| instance.clone()));
+    /// Ties the consents for these volumes to the change. A surplus member that is also outdated may stop being surplus while the
+    /// others are replaced, so a change that covers the rollout covers that member's replacement too.
+    fn bind_consents(&mut self, volumes: &[VolumeRef], change: &Change) {
+        let covers_rollout = !matches!(change, Change::Resize { .. } | Change::Member(_));
         for VolumeRef { instance, .. } in volumes {
+            let is_outdated = self.occupied(instance).is_some_and(|it| it.template != self.target);
             if let Some(consent) = self.volumes.expendable.get_mut(instance) {
-                consent.rollout_to = outdated.contains(instance).then_some(self.target);
+                consent.rollout_to = (covers_rollout && is_outdated).then_some(self.target);
             }
         }
         self.end_spent_consents();
@@ -329,8 +330,8 @@ impl GroupState {
         let is_guarded = !self.spec.discards_data && self.lifecycle != Lifecycle::Destroying;
         let holders = self.volumes.instances().filter(move |it| is_guarded && self.manages(it));
         holders.flat_map(|it| self.volumes.refs_on(it)).map(|it| match it.name.as_str() {
-            UNREPORTED => format!("{} (unreported)", it.instance.id),
-            name => format!("{name} on {}", it.instance.id),
+            UNREPORTED => format!("unreported data on instance {}", it.instance.id),
+            name => format!("{name} on instance {}", it.instance.id),
         })
     }
 }
@@ -389,7 +390,7 @@ impl State {
         let answer = accepted(self.change(context, change))?;
         for id in self.record_consent(volumes)? {
             if let Some(group) = self.groups.get_mut(&id) {
-                Arc::make_mut(group).bind_consents(volumes);
+                Arc::make_mut(group).bind_consents(volumes, change);
             }
         }
         Ok(answer)

@@ -68,11 +68,16 @@ impl Planner<'_> {
         self.held_surplus > 0 || self.running.iter().any(|it| it.incoming && self.keeps_volumes(it.instance))
     }
 
-    /// Checks the health of the instances that were set aside, and takes back those that have recovered.
-    pub(super) fn watch_set_aside(&mut self) {
-        for (instance, former) in &self.group.volumes.set_aside {
+    /// Reports the instances that healing or a restore has preserved for their volumes, and takes back those that have recovered.
+    pub(super) fn watch_preserved(&mut self) {
+        let volumes = &self.group.volumes;
+        for instance in self.group.care.preserved.keys().filter(|it| volumes.exist_on(it)) {
             let Some(seen) = self.observed.seen(instance) else { continue };
-            if former.may_return && seen.not_running().is_none() && !is_left_out(Protection::TakenBack) {
+            let Some(former) = volumes.set_aside.get(instance).filter(|it| it.may_return) else {
+                self.wait_for_volumes(instance, VolumeHold::Evicted);
+                continue;
+            };
+            if seen.not_running().is_none() && !is_left_out(Protection::TakenBack) {
                 let healthy = self.observed.health.get(instance).filter(|it| it.health == Health::Healthy);
                 if healthy.is_some_and(|it| it.streak >= HEALTH_AGREES) && self.group.wants(&former.slot) {
                     self.plan.returned.push(instance.clone());
@@ -81,10 +86,7 @@ impl Planner<'_> {
                 self.wake(self.now + if healthy.is_some() { HEALTH_EVERY } else { HEALTH_AT_REST });
                 self.plan.ask.push((former.slot.clone(), instance.clone()));
             }
-            self.wait_for_volumes(
-                instance,
-                if former.may_return { VolumeHold::SetAside } else { VolumeHold::Evicted },
-            );
+            self.wait_for_volumes(instance, VolumeHold::SetAside);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::group::volumes::{Holding, UNREPORTED};
 use crate::ids::{Generation, InstanceRef, LogId};
 use crate::state::Rebuild;
 
@@ -45,6 +46,8 @@ fn the_old_control_plane_is_preserved_until_it_is_gone_and_keeps_its_names() {
     machine.done(intent, "old");
     let state = &mut machine.state;
     let old = state.groups[&control].members().next().unwrap().clone();
+    let holding = Holding { volumes: [("volume db".to_owned(), Vec::new())].into(), survives_destroy: false };
+    Arc::make_mut(state.groups.get_mut(&control).unwrap()).volumes.add(&old, &holding);
     let newer = InstanceRef::new(&old.plugin, &"newer-than-the-backup".into());
     let old_machines = &[(old.clone(), Generation(1)), (newer.clone(), Generation(9))];
     let resources = &crate::objects::key("resource/prod").unwrap();
@@ -55,6 +58,7 @@ fn the_old_control_plane_is_preserved_until_it_is_gone_and_keeps_its_names() {
     assert_eq!(group.members().count(), 0);
     assert_eq!(group.care.preserved.len(), 2);
     assert_eq!(group.reserved_generations, Generation(9));
+    assert_eq!(Vec::from_iter(group.volumes.on(&old).map(|it| it.0)), ["volume db", UNREPORTED]);
 
     state.end_rebuild(&control, &|it| *it == newer);
     assert_eq!(Vec::from_iter(state.groups[&control].care.preserved.keys()), [&newer]);

@@ -4,8 +4,9 @@ use super::*;
 use crate::answer::Refusal;
 use crate::command::{MemberOrder, Order};
 use crate::group::intent::Reason;
-use crate::group::volumes::{GroupVolumes, Holding, UNREPORTED, VolumeRef, VolumeReport};
+use crate::group::volumes::{GroupVolumes, Holding, SINCE_BACKUP, UNREPORTED, VolumeRef, VolumeReport};
 use crate::limits::{MAX_MAINTENANCE, UNHEALTHY_FOR};
+use crate::state::Rebuild;
 
 const VOLUME: &str = "volume db";
 
@@ -295,4 +296,47 @@ fn a_short_gap_in_the_listings_does_not_lose_a_member_with_volumes() {
     assert_eq!(member(&story, 2), holder);
     story.steps(20);
     assert_ne!(member(&story, 2), holder);
+}
+
+#[test]
+fn the_consent_for_a_rollout_covers_a_member_that_was_surplus_when_it_was_given() {
+    let (mut story, holder) = group_with_holder(2);
+    let other = member(&story, 0);
+    record(&mut story, vec![report_of(&other, &[VOLUME])]);
+    let smaller = Change::Declare { items: vec![Declaration::of(spec("v2", Allocation::Size(1)))] };
+    let consent = [&holder, &other].map(|it| VolumeRef { instance: it.clone(), name: VOLUME.into() });
+    story.apply(smaller.losing(consent.into()));
+    story.apply(Change::ForgetVolumes(vec![VolumeRef { instance: other, name: VOLUME.into() }]));
+    record(&mut story, Vec::new());
+    assert!(!story.group().keeps_volumes_on(&holder));
+    story.settles().is_as_declared();
+}
+
+#[test]
+fn a_machine_that_a_restore_has_retired_is_reported() {
+    let (mut story, holder) = group_with_holder(1);
+    let old_machines = &[(holder.clone(), Generation(1))];
+    let resources = &crate::objects::key("resource/prod").unwrap();
+    let rebuild = Rebuild { control_plane: &web(), old_machines, resources, is_gone: &|_| false };
+    story.state.begin_rebuild(&rebuild, LogId::default());
+    story.state.end_rebuild(&web(), &|_| true);
+    story.commit(spec("v1", Allocation::Size(1)));
+    heal(&mut story);
+    assert!(reasons(&story).contains(&"PreservedWithVolumes"), "{:?}", story.plan());
+    assert!(names_the_volume(&story.apply(order(&holder, Order::Destroy))));
+}
+
+#[test]
+fn no_report_ends_the_presumption_of_volumes_that_are_newer_than_a_backup() {
+    let (mut story, _) = group_with_holder(2);
+    let worker = member(&story, 0);
+    story.state.presume_newer_volumes(&web(), &worker);
+    record(&mut story, vec![report_of(&worker, &[])]);
+    assert!(matches!(story.apply(order(&worker, Order::Replace)), Answer::Refused(_)));
+    story.apply(Change::ForgetVolumes(vec![VolumeRef {
+        instance: worker.clone(),
+        name: SINCE_BACKUP.into(),
+    }]));
+    story.apply(order(&worker, Order::Replace));
+    assert!(!exists(&story.settles(), &worker));
 }
