@@ -14,6 +14,7 @@ mod init;
 mod local_backup;
 mod login;
 mod managers;
+mod newer_volumes;
 mod old_machines;
 mod protection;
 mod recover;

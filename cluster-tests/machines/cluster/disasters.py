@@ -196,6 +196,7 @@ def restore_with_data(cluster):
     check(database.name in output and "last backup is" in output, "the plan does not name the volume, or no last backup was taken")
     cluster.databases.check()
     # The backup has neither the worker's node nor its workload.
+    check("since-backup" in cluster.infrakit("describe", f"{cluster.name}-late"), "the managers take the newer worker for empty")
     cluster.databases.pin(cluster.databases["late"], late)
     check("is protected" in LAPTOP.show(*cluster.deletion, succeeds=False), "the worker has lost its protection")
     cluster.infrakit("instance", "unprotect", cluster.member(late))

@@ -37,6 +37,7 @@ const SERVICE_LISTING_INTERVAL: Duration = Duration::from_secs(3);
 const CLAIM_TAGS: [&str; 2] = ["pvc-name", "kubernetes.io/created-for/pvc/name"];
 
 /// A machine or another resource of the cluster.
+#[derive(Clone)]
 pub(super) struct Asset {
     pub(super) plugin: PluginName,
     pub(super) instance: Description,

@@ -131,10 +131,12 @@ impl Catalog {
         let (place, path) = &self.files[name];
         match &self.places[*place] {
             Place::Storage(store) => Ok(store.read(name)),
-            Place::Machine { remote, .. } => output_of(
-                &mut remote.as_root(&format!("cat {}", shell_quote(path))),
-                "cannot download the backup from its machine",
-            ),
+            Place::Machine { remote, .. } => read_from_machine(remote, path),
         }
     }
+}
+
+pub(super) fn read_from_machine(remote: &Remote, path: &str) -> Result<Chunks<'static>, Failure> {
+    let mut command = remote.as_root(&format!("cat {}", shell_quote(path)));
+    output_of(&mut command, "cannot download the backup from its machine")
 }

@@ -374,8 +374,12 @@ impl Creation {
                 seed.await_installation(*until, steps).await?;
                 restore.fence(file, account, record, *until, steps).await?;
             }
-            let listed = account.control_plane_in(&account.machines().await?).into_iter().map(|it| it.id);
+            let machines = account.machines().await?;
+            let listed = account.control_plane_in(&machines).into_iter().map(|it| it.id);
             seed.retired = listed.filter(|it| record.replaces.contains(&it.to_string())).collect();
+            let backup = &restore.backup.managers.state;
+            seed.newer_holders =
+                super::newer_volumes::find(file, record, &machines, &seed.machine, backup).await;
         }
         record.enter(&file.name, Phase::HandingOver)?;
         seed.hand_over(steps).await?;

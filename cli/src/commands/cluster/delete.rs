@@ -117,7 +117,10 @@ async fn delete(
             true => "and resets its hosts, which keep their volumes",
             false => "with all data on its machines",
         };
-        confirm(args.yes, &format!("This deletes cluster `{name}` ({doomed}), {data}"), name).await?;
+        let is_local = file.cluster.backups.is_some() && file.cluster.backup_storage().is_none();
+        let backups = if is_local { "; its backups are on its machines, and are deleted too" } else { "" };
+        confirm(args.yes, &format!("This deletes cluster `{name}` ({doomed}), {data}{backups}"), name)
+            .await?;
         if let Some(first) = tagged
             .first()
             .filter(|first| tagged.iter().all(|it| it.owner() == first.owner()) && known.is_empty())

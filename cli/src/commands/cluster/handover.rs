@@ -77,11 +77,13 @@ impl Probe {
 
 pub(super) struct Seed<'a> {
     file: &'a ClusterFile,
-    machine: Description,
+    pub(super) machine: Description,
     remote: Remote,
     probe: Probe,
     /// The old control-plane machines that a restore has kept.
     pub(super) retired: Vec<InstanceId>,
+    /// The workers that survive a restore, and may hold volumes that are newer than its backup.
+    pub(super) newer_holders: Vec<Asset>,
 }
 
 async fn call(remote: &Remote, commands: &str) -> Result<String, Failure> {
@@ -144,7 +146,7 @@ impl<'a> Seed<'a> {
             .await
             .map(Probe)
             .map_err(|it| it.cause.lines().last().unwrap_or_default().to_owned())?;
-        let seed = Self { file, machine, remote, probe, retired: Vec::new() };
+        let seed = Self { file, machine, remote, probe, retired: Vec::new(), newer_holders: Vec::new() };
         if !seed.probe.has("token") {
             let state = seed.machine.state.filter(|it| it.status == model::RunStatus::Failed);
             return Err(state.map_or("it has not run its user data yet".to_owned(), |it| it.message));
@@ -185,6 +187,10 @@ impl<'a> Seed<'a> {
         let mut backup = Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup();
         let is_retired = |it: &InstanceRef| self.retired.contains(&it.id);
         backup.state.end_rebuild(&GroupId::new(self.file.control_plane()), &is_retired);
+        for worker in &self.newer_holders {
+            let instance = InstanceRef::new(&worker.plugin, &worker.instance.id);
+            backup.state.presume_newer_volumes(&GroupId::new(worker.tag(model::tags::GROUP)), &instance);
+        }
         Ok(backup)
     }
 

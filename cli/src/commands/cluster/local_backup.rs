@@ -17,6 +17,7 @@ use crate::commands::cluster_backup::history::{self, Site};
 use crate::commands::cluster_backup::names::BackupName;
 use crate::commands::cluster_backup::store::{read_file, write_file};
 use crate::commands::cluster_spec::file::ClusterFile;
+use crate::contexts;
 use crate::report::{self, Failure};
 
 pub(super) struct LocalBackup {
@@ -31,6 +32,20 @@ pub(super) struct LocalBackup {
 
 fn downloads(cluster: &str) -> Result<PathBuf, Failure> {
     Ok(home::directory(cluster)?.with_extension("downloads"))
+}
+
+/// Saves a backup that would be lost with its control-plane machine. `cluster delete` leaves the copy, as it does the key.
+pub(super) async fn keep_copy(name: &str, chunks: Chunks<'_>) -> Result<PathBuf, Failure> {
+    let directory = contexts::config_dir()?.join("backup-copies");
+    home::create_directory(&directory)?;
+    let path = directory.join(name);
+    write_file(&path, chunks, 0).await?;
+    Ok(path)
+}
+
+async fn catalog_of(file: &ClusterFile, assets: &[Asset]) -> Result<Catalog, Failure> {
+    let control_plane = assets.iter().filter(|it| it.tag(tags::GROUP) == file.control_plane());
+    Catalog::read(file, ready(Ok(control_plane.map(|it| it.instance.clone()).collect()))).await
 }
 
 fn site_of(assets: &[Asset], cluster: &ClusterId) -> Site {
@@ -109,9 +124,7 @@ async fn download(
     key: Option<&Key>,
     assets: &[Asset],
 ) -> Result<(String, Vec<BackupName>), Failure> {
-    let control_plane = assets.iter().filter(|it| it.tag(tags::GROUP) == file.control_plane());
-    let catalog =
-        Catalog::read(file, ready(Ok(control_plane.map(|it| it.instance.clone()).collect()))).await?;
+    let catalog = catalog_of(file, assets).await?;
     let chosen = match wanted {
         Some(name) => catalog.names.iter().find(|it| it.to_string() == name),
         None => latest(file, &catalog, key, assets).await?,
@@ -126,7 +139,12 @@ async fn download(
     report::note(&format!("downloading {name}{source}"));
     let directory = downloads(&file.name)?;
     home::create_directory(&directory)?;
-    write_file(&directory.join(name.to_string()), catalog.open(name)?, 0).await?;
+    let path = directory.join(name.to_string());
+    write_file(&path, catalog.open(name)?, 0).await?;
+    if catalog.machine_of(name).is_some() {
+        let copy = keep_copy(&name.to_string(), read_file(path)).await?;
+        report::note(&format!("a copy stays in {}, which --from accepts", copy.display()));
+    }
     Ok((name.to_string(), catalog.names.clone()))
 }
 
@@ -140,12 +158,17 @@ impl LocalBackup {
         assets: &[Asset],
     ) -> Result<Self, Failure> {
         let key = key_file.map(|it| key::load(it, false)).transpose()?;
+        // A retired machine keeps its local backups, and the restored cluster's must outrank them.
+        let on_machines = async || match file.cluster.backup_storage() {
+            Some(_) => Vec::new(),
+            None => Box::pin(catalog_of(file, assets)).await.map(|it| it.names).unwrap_or_default(),
+        };
         let (name, stored) = match wanted {
             Some(it) if it.contains('/') || Path::new(it).is_file() => {
                 let path = std::path::absolute(it).map_err(home::cannot_use(Path::new(it)))?;
-                (path.display().to_string(), Vec::new())
+                (path.display().to_string(), on_machines().await)
             }
-            Some(it) if downloads(&file.name)?.join(it).is_file() => (it.to_owned(), Vec::new()),
+            Some(it) if downloads(&file.name)?.join(it).is_file() => (it.to_owned(), on_machines().await),
             _ => Box::pin(download(file, wanted, key.as_ref(), assets)).await?,
         };
         let path = downloads(&file.name)?.join(&name);

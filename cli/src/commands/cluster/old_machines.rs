@@ -44,26 +44,38 @@ pub(super) struct OldMachine {
 }
 
 impl OldMachine {
-    /// The managers' `current` record comes first, because it knows which volumes are caches. The machine's disk comes next, and
-    /// the record in the `backup` last.
+    /// Combines what is on the machines' disks with the managers' `current` record, or else with the record in the `backup`.
     pub(super) async fn inspect_all(
         file: &ClusterFile,
         machines: &[Description],
         current: &VolumeRecord,
         backup: &VolumeRecord,
     ) -> Vec<Self> {
-        let script = repair::script(file, "inspect");
-        let inspect = async |instance: &Description| {
-            let run = async { file.logins().remote(instance, None)?.run(&script).await };
-            let timed_out = || Failure::new("it timed out").exit(report::UNREACHABLE);
-            let output = timeout(CONTACT_TIMEOUT, run).await.unwrap_or_else(|_| Err(timed_out()));
-            let mut machine = Self::from_inspection(instance.clone(), output);
-            let id = instance.id.as_str();
-            machine.volumes =
-                current.get(id).cloned().or(machine.volumes).or_else(|| backup.get(id).cloned());
-            machine
-        };
-        join_all(machines.iter().map(inspect)).await
+        let machines = join_all(machines.iter().map(|it| Self::inspect(file, it, None))).await;
+        machines.into_iter().map(|it| it.with_records(current, backup)).collect()
+    }
+
+    pub(super) async fn inspect(
+        file: &ClusterFile,
+        instance: &Description,
+        via: Option<&Description>,
+    ) -> Self {
+        let run = async { file.logins().remote(instance, via)?.run(&repair::script(file, "inspect")).await };
+        let timed_out = || Failure::new("it timed out").exit(report::UNREACHABLE);
+        let output = timeout(CONTACT_TIMEOUT, run).await.unwrap_or_else(|_| Err(timed_out()));
+        Self::from_inspection(instance.clone(), output)
+    }
+
+    /// Each source misses some volumes, so none overrides another. A backup cannot show that no volume was created since.
+    fn with_records(mut self, current: &VolumeRecord, backup: &VolumeRecord) -> Self {
+        let id = self.instance.id.as_str();
+        if let Some(recorded) = current.get(id).or(backup.get(id).filter(|it| !it.is_empty())) {
+            let names = self.volumes.get_or_insert_default();
+            names.extend(recorded.iter().cloned());
+            names.sort();
+            names.dedup();
+        }
+        self
     }
 
     fn from_inspection(instance: Description, output: Result<String, Failure>) -> Self {
@@ -240,6 +252,19 @@ mod tests {
         );
         assert_eq!(machine(Access::Off, None).fate(&consent), Fate::Undecided);
         assert_eq!(machine(Access::Retired, Some(&["volume/db"])).fate(&consent), Fate::Retire);
+    }
+
+    #[test]
+    fn no_record_hides_a_volume_and_an_empty_backup_proves_nothing() {
+        let (none, empty) = (VolumeRecord::new(), VolumeRecord::from([("1".to_owned(), Vec::new())]));
+        let holding = VolumeRecord::from([("1".to_owned(), vec!["pv/db".to_owned()])]);
+        let fate = |on_disk, current, backup| {
+            machine(Access::Reachable, on_disk).with_records(current, backup).fate(&[])
+        };
+        assert_eq!(fate(None, &none, &empty), Fate::Retire);
+        assert_eq!(fate(Some(&["volume/db"]), &empty, &empty), Fate::Retire);
+        assert_eq!(fate(Some(&[]), &none, &holding), Fate::Retire);
+        assert_eq!(fate(None, &empty, &holding), Fate::Destroy);
     }
 
     #[test]

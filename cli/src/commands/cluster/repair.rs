@@ -13,7 +13,7 @@ use crate::report::{self, Failure};
 
 const NODE_TAG: &str = "infrakit.kubernetes.node";
 /// sshd refuses more than ten concurrent logins.
-const MAX_CONCURRENT_LOGINS: usize = 8;
+pub(super) const MAX_CONCURRENT_LOGINS: usize = 8;
 
 /// The functions in the folder `repair`, followed by these commands.
 pub(super) fn script(file: &ClusterFile, commands: &str) -> String {
@@ -69,6 +69,13 @@ pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset]) -> String {
     )
 }
 
+/// Whether the machine is a worker that the managers of this lineage have not created.
+pub(super) fn is_surviving_worker(file: &ClusterFile, machine: &Asset, lineage: u32) -> bool {
+    machine.tag(CLUSTER_TAG) == file.name
+        && machine.tag(tags::GROUP) != file.control_plane()
+        && machine.lineage() != Some(lineage)
+}
+
 /// Connects the surviving workers to the restored control plane, also those that are newer than the backup. `lineage` is that of the
 /// restored managers, whose own workers need no help.
 pub(super) async fn reconnect_workers(
@@ -79,11 +86,6 @@ pub(super) async fn reconnect_workers(
 ) -> Result<(), Failure> {
     let Some(seed) = machines.iter().map(|it| &it.instance).find(|it| it.id.as_str() == seed) else {
         return Ok(());
-    };
-    let is_survivor = |it: &&Asset| {
-        it.tag(CLUSTER_TAG) == file.name
-            && it.tag(tags::GROUP) != file.control_plane()
-            && it.lineage() != Some(lineage)
     };
     let logins = file.logins();
     let manager = logins.remote(seed, None)?;
@@ -105,7 +107,7 @@ pub(super) async fn reconnect_workers(
             ));
         }
     };
-    let workers = machines.iter().filter(is_survivor);
+    let workers = machines.iter().filter(|it| is_surviving_worker(file, it, lineage));
     stream::iter(workers).for_each_concurrent(MAX_CONCURRENT_LOGINS, reconnect_or_warn).await;
     Ok(())
 }

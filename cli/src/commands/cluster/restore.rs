@@ -8,6 +8,7 @@ use std::time::Instant;
 use blueprint::{Orchestrator, group_name};
 use clap::Args;
 use manager::cluster_backup::cluster_in;
+use model::objects::cluster::Cluster;
 use model::objects::owned;
 use model::secret::SecretName;
 use model::state::Rebuild;
@@ -17,7 +18,7 @@ use super::account::{Account, Asset, summary};
 use super::create::Creation;
 use super::local_backup::LocalBackup;
 use super::managers::ManagersView;
-use super::old_machines::{self, Access, OldMachine};
+use super::old_machines::{self, Access, Fate, OldMachine};
 use super::restore_steps::{self, Restore, is_own_seed};
 use super::source::Source;
 use super::{checks, repair, seed, session, teardown};
@@ -101,7 +102,13 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
         let old = Vec::from_iter(assets.iter().filter(is_old).map(|it| it.instance.clone()));
         (restore.old, managers) = restore.inspect(&file, &record, &old).await;
     }
-    let plan = plan(&file, &restore, &assets);
+    let running = managers.as_ref().and_then(|it| it.applied.as_ref()).map(|it| it.cluster.clone());
+    let backed_up = cluster_in(&restore.backup.managers.state).map(|(_, it)| it);
+    let earlier = Vec::from_iter(running.into_iter().chain(backed_up));
+    if restore.is_in_place(&file) {
+        check_version_has_run(&file, &earlier)?;
+    }
+    let plan = plan(&file, &restore, &assets, &earlier);
     if args.dry_run {
         return output::done(global.output, &plan);
     }
@@ -127,6 +134,7 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
         if record.restores.is_none() || restore.active(&record).next().is_some() {
             record.destroys = None;
         }
+        record.unchanged.clear();
         record.restores = Some(restore.backup.name.clone());
         record.properties = file.properties.clone();
         record.replaces = restore.old.iter().map(|it| it.instance.id.to_string()).collect();
@@ -308,11 +316,35 @@ fn check_owner(file: &ClusterFile, id: &str, assets: &[Asset]) -> Result<(), Fai
     .exit(report::CONFLICT))
 }
 
-fn plan(file: &ClusterFile, restore: &Restore, assets: &[Asset]) -> String {
+/// In place, the old hosts are reset before any of them has installed the file's version. `earlier` has the cluster as it runs, and as
+/// the backup has it.
+fn check_version_has_run(file: &ClusterFile, earlier: &[Cluster]) -> Result<(), Failure> {
+    let version = |it: &Cluster| match &it.orchestrator {
+        Orchestrator::Kubernetes { version, .. } => Some(version.clone()),
+        Orchestrator::Swarm { version, .. } => version.clone(),
+    };
+    if earlier.iter().any(|it| version(it) == version(&file.cluster)) {
+        return Ok(());
+    }
+    Err(file
+        .invalid("without a spare host, a restore needs the Version of the backup or of the running cluster")
+        .remedy("restore with that version, and change it afterwards; nothing was changed"))
+}
+
+fn plan(file: &ClusterFile, restore: &Restore, assets: &[Asset], earlier: &[Cluster]) -> String {
     let backup = &restore.backup;
     let mut lines =
         vec![format!("verified {}, taken {}", backup.name, output::ago(backup.managers.head.at.0))];
     lines.extend(restore.old.iter().map(|it| it.describe(restore.consent())));
+    if file.cluster.backup_storage().is_none() {
+        if earlier.iter().any(|it| it.backup_storage().is_some()) {
+            lines.push(
+                "to remove: Backups.To, which the file lacks; that storage may have later backups".into(),
+            );
+        } else if restore.old.iter().any(|it| it.fate(restore.consent()) == Fate::Destroy) {
+            lines.push("to lose: the backups on those machines, except the restored one and the last".into());
+        }
+    }
     lines.push(format!("to keep: {}", summary(assets.iter().filter(|it| it.name() != file.control_plane()))));
     let place = if restore.is_in_place(file) { " on the hosts of the old one" } else { "" };
     lines.push(format!("to create: a new control plane{place}, and whatever else is missing"));

@@ -8,12 +8,12 @@ use model::{Description, GroupId, tags};
 use tokio::time::{sleep, timeout};
 
 use super::account::{Account, Asset, POLL_INTERVAL};
-use super::local_backup::LocalBackup;
+use super::local_backup::{self, LocalBackup};
 use super::managers::{ManagersView, recorded_volumes};
 use super::old_machines::{self, Access, Fate, OldMachine};
 use super::protection::{self, Scope, Verdict};
 use super::session::Session;
-use super::{backups, repair};
+use super::{backups, catalog, newer_volumes, repair};
 use crate::commands::cluster_access::home::{Phase, Record};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::request_id;
@@ -143,6 +143,9 @@ impl Restore {
         let (machines, managers) = self.inspect(file, record, &listed).await;
         self.check_protection(file, account, record, managers.as_ref()).await?;
         old_machines::check(&machines, self.consent(), &assets)?;
+        if let Some(managers) = &managers {
+            record.unchanged = newer_volumes::unchanged(&managers.volumes, &self.backup.managers.state);
+        }
         if managers.is_some_and(|it| it.applied.is_some_and(|it| it.cluster.backups.is_some())) {
             take_last_backup(file, &machines, steps).await;
         }
@@ -166,8 +169,14 @@ async fn take_last_backup(file: &ClusterFile, machines: &[OldMachine], steps: &m
             continue;
         }
         steps.waits("taking a last backup of the old control plane", "");
-        match timeout(LAST_BACKUP_TIMEOUT, backups::take_on(&remote)).await {
-            Ok(Ok(taken)) => steps.done(&format!("the old control plane's last backup is {}", taken.name)),
+        let take = async {
+            let taken = backups::take_on(&remote).await?;
+            let Some(directory) = &taken.local_directory else { return Ok(taken.name) };
+            let chunks = catalog::read_from_machine(&remote, &format!("{directory}/{}", taken.name))?;
+            Ok::<_, Failure>(local_backup::keep_copy(&taken.name, chunks).await?.display().to_string())
+        };
+        match timeout(LAST_BACKUP_TIMEOUT, take).await {
+            Ok(Ok(name)) => steps.done(&format!("the old control plane's last backup is {name}")),
             Ok(Err(failure)) => {
                 report::warn(&format!("cannot back up the old control plane: {}", failure.cause))
             }

@@ -51,6 +51,8 @@ pub(crate) struct Record {
     pub(crate) replaces: Vec<String>,
     /// Those of them that it destroys rather than retires, once it has begun to do so.
     pub(crate) destroys: Option<Vec<String>>,
+    /// The machines that had no other volumes than the backup knows, when that restore last asked the old managers.
+    pub(crate) unchanged: BTreeSet<String>,
     /// The objects (`KIND/NAME`) and members that the provider's tags showed as protected before that restore.
     pub(crate) protected_objects: BTreeSet<String>,
     pub(crate) protected_members: BTreeSet<String>,

@@ -67,13 +67,17 @@ force_quorum() {
     systemctl start kubelet
 }
 
-# Only the API knows the PersistentVolumes. One without a node affinity may have data on any machine.
+# Only the API knows the volumes. A PersistentVolume without a node affinity may have data on any machine.
 list_volumes() {
     [ -e /var/lib/infrakit-kubernetes/started ] || return 0
     own=$(cat /var/lib/infrakit-kubernetes/done) || return
     all=$(kube get pv --request-timeout 10s -o \
         'jsonpath={range .items[*]}{.metadata.name}|{.spec.local.path}{.spec.hostPath.path}|{.spec.nodeAffinity}{"\n"}{end}') || return
     echo "$all" | awk -F'|' -v own="\"$own\"" '$2 != "" && ($3 !~ /hostname/ || index($3, own)) { print "pv/" $1 }'
+    paths=$(kube get pods -A --request-timeout 10s --field-selector "spec.nodeName=$own,metadata.namespace!=kube-system" -o \
+        'jsonpath={range .items[*].spec.volumes[*]}{.hostPath.path}{"\n"}{end}') || return
+    system='bin|boot|dev|etc/(cni|kubernetes|ssl)|lib|opt/cni|proc|run|sys|tmp|usr|var/(lib/(containerd|kubelet)|log|run)'
+    echo "$paths" | sed -E "\\#^/?\$|^/($system)(/|\$)#d; s|/\$||; s|^|hostpath|"
     for it in /var/lib/longhorn/replicas/*; do [ ! -e "$it" ] || echo "replica/${it##*/}"; done
 }
 
