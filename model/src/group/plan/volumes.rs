@@ -44,7 +44,10 @@ impl Planner<'_> {
         is_hopeless: bool,
     ) {
         let is_working = self.serves(holder) && !self.lacks_a_voter(holder.instance);
-        if is_working || is_hopeless {
+        if is_working && !is_hopeless && self.awaits_report(holder.instance) {
+            // The holder may turn out to be empty, and a rollout then needs its successor.
+            self.wait_for_consent(holder.instance);
+        } else if is_working || is_hopeless {
             self.destroy(successor, Reason::Remediation);
         } else if self.serves(successor)
             && let Some(reason) = self.removal_of(holder, true)
@@ -108,10 +111,15 @@ impl Planner<'_> {
         }
     }
 
+    /// Whether an instance that keeps its volumes is a ready member that is only presumed to have some.
+    fn awaits_report(&self, instance: &InstanceRef) -> bool {
+        !self.group.volumes.holders.contains_key(instance)
+            && self.group.occupied(instance).is_some_and(|it| it.is_ready())
+    }
+
     /// Explains why an instance that is due to be destroyed stays.
     pub(super) fn wait_for_consent(&mut self, instance: &InstanceRef) {
-        let is_only_presumed = !self.group.volumes.holders.contains_key(instance);
-        if is_only_presumed && self.group.occupied(instance).is_some_and(|it| it.is_ready()) {
+        if self.awaits_report(instance) {
             let message = self.observed.volume_trouble.clone();
             self.wait_once(Wait::VolumeReport { instance: instance.id.clone(), message });
         } else {

@@ -340,3 +340,18 @@ fn no_report_ends_the_presumption_of_volumes_that_are_newer_than_a_backup() {
     story.apply(order(&worker, Order::Replace));
     assert!(!exists(&story.settles(), &worker));
 }
+
+#[test]
+fn the_successor_of_a_member_stays_until_that_member_has_its_first_report() {
+    let mut story = Story::of(2).settles();
+    story.apply(update());
+    story.step();
+    let (old, made) = ([member(&story, 0), member(&story, 1)], story.made);
+    let reporting = Vec::from_iter(story.group().templates.keys().copied());
+    story.apply(Change::ReportVolumes(GroupVolumes { group: web(), reporting, reports: Vec::new() }));
+    story.steps(5);
+    assert_eq!((story.provider.len(), story.made), (3, made));
+    assert!(reasons(&story).contains(&"VolumeReportAwaited"), "{:?}", reasons(&story));
+    record(&mut story, old.iter().map(|it| report_of(it, &[])).collect());
+    story.settles().is_as_declared();
+}
