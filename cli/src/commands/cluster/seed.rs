@@ -108,8 +108,9 @@ async fn wait_for_seed(
                 if let Some(seed) = group.slots.iter().find(|it| !it.instance.is_empty()) {
                     return Ok(seed.instance.clone());
                 }
-                // The other members only wait for the seed.
-                let mut waits = group.waits.iter().map(|it| it.message.as_str());
+                // The other members only wait for the seed. In a restore, the preserved machines still run the old control plane.
+                let waits = group.waits.iter().filter(|it| !group.preserved.contains(&it.subject));
+                let mut waits = waits.map(|it| it.message.as_str());
                 (
                     "creating the first machine",
                     waits.find(|it| !it.contains("to initialize the")).unwrap_or_default(),
