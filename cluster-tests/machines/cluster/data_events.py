@@ -301,8 +301,10 @@ def stopped_runtime(cluster):
 
 def destroy_preserved(cluster):
     """A former control-plane machine stays for its volume, until the operator gives that up."""
-    [instance], volume = describe(cluster, CONTROL_PLANE)["preserved"], cluster.databases[CERTIFICATES].name
-    until_explained(cluster, f"{cluster.name}-{CONTROL_PLANE}", volume, CONSENT)
+    volume = cluster.databases[CERTIFICATES].name
+    until_explained(cluster, f"{cluster.name}-{CONTROL_PLANE}", "PreservedWithVolumes", volume, CONSENT)
+    [instance] = describe(cluster, CONTROL_PLANE)["preserved"]
+    check_mentions(why(cluster, instance), volume, CONSENT)
     check_refused(cluster, ("instance", "destroy", instance, "--keep-size", "--yes"), CONSENT, volume)
     cluster.databases.give_up(CERTIFICATES)
     cluster.infrakit("instance", "destroy", instance, "--yes", CONSENT)
