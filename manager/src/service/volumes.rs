@@ -70,8 +70,8 @@ impl Losses {
             (self.items.len() > MAX_NAMED).then(|| format!("and {} more", self.items.len() - MAX_NAMED)),
         );
         Err(Error::new(Code::Guarded, format!("this would destroy {}", names.join("; "))).remedy(
-            "move or save the data, and then pass --allow-data-loss. To change only the other members, run `infrakit \
-             instance protect` on these. If a pool's data is disposable, set `Data: Discard`; nothing was changed",
+            "move or save the data, and then pass --allow-data-loss. A rollout can instead skip these members, after `infrakit \
+             instance protect`. If a pool's data is disposable, set `Data: Discard`; nothing was changed",
         ))
     }
 
@@ -94,7 +94,7 @@ impl Losses {
 fn describe(group: &GroupId, volume: &pb::Volume) -> String {
     let what = excerpt(&volumes::describe(&volume.name, &volume.users));
     match volume.slot.as_str() {
-        "" => format!("{what} on {}", volume.instance),
+        "" => format!("{what} on instance {}", volume.instance),
         slot => format!("{what} on {group}/{slot}"),
     }
 }
