@@ -313,8 +313,10 @@ impl<'a> Planner<'a> {
             let serves =
                 |it: Option<&Occupied>| it.is_some_and(|it| is_ready(it) && it.terminating.is_none());
             let ends = if old.incoming {
-                // If only the successor serves, it takes the slot over first, and is then replaced like any other member.
-                let is_needed = serves(member.incoming_occupied()) && !serves(member.occupied());
+                // If only the successor serves, or if it has volumes, it takes the slot over first, and is then replaced like any
+                // other member.
+                let is_needed = serves(member.incoming_occupied())
+                    && (!serves(member.occupied()) || self.keeps_volumes(old.instance));
                 if is_needed {
                     self.end_holder(old.slot, census.target);
                 }
@@ -323,7 +325,8 @@ impl<'a> Planner<'a> {
                 let next = member.incoming_occupied().filter(|it| it.terminating.is_none());
                 let has_passed = census.passed_slots.binary_search(&old.slot).is_ok();
                 let is_outdated_too = next.is_some_and(|it| it.template != census.target);
-                serves(next) && (has_passed || is_outdated_too && !old.is_ready())
+                let must_yield = !old.is_ready() || next.is_some_and(|it| self.keeps_volumes(&it.instance));
+                serves(next) && (has_passed || is_outdated_too && must_yield)
             };
             if ends {
                 self.destroy(old, Reason::RollingUpdate);
@@ -336,7 +339,7 @@ impl<'a> Planner<'a> {
         template != self.group.target && template == self.group.fill_template()
     }
 
-    /// Destroys a holder of the target that does not serve, so that its serving successor gets the slot.
+    /// Destroys a holder of the target, so that its serving successor gets the slot.
     fn end_holder(&mut self, slot: &Slot, target: Revision) {
         let holder = self.running_in(slot).find(|it| !it.incoming && it.template == target).cloned();
         if let Some(holder) = holder {

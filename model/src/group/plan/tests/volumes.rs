@@ -355,3 +355,19 @@ fn the_successor_of_a_member_stays_until_that_member_has_its_first_report() {
     record(&mut story, old.iter().map(|it| report_of(it, &[])).collect());
     story.settles().is_as_declared();
 }
+
+#[test]
+fn an_outdated_successor_with_volumes_takes_the_slot_from_an_empty_member() {
+    for next in ["v1", "v3"] {
+        let mut story = Story::of(1).settles();
+        story.apply(Change::Declare { items: vec![Declaration::of(spec("v2", Allocation::Size(1)))] });
+        story.step();
+        let slot = story.group().roster.get(&Slot::Ordinal(0)).expect("the slot exists");
+        let successor = slot.incoming_occupied().expect("the rollout has begun").instance.clone();
+        let reports = vec![report_of(&successor, &[VOLUME])];
+        story.apply(Change::ReportVolumes(GroupVolumes { group: web(), reporting: Vec::new(), reports }));
+        story.commit(spec(next, Allocation::Size(1)));
+        story.steps(20);
+        assert_eq!((member(&story, 0), story.provider.len()), (successor, 1), "{next}");
+    }
+}
