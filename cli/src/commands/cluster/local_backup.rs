@@ -144,6 +144,11 @@ async fn download(
     if catalog.machine_of(name).is_some() {
         let copy = keep_copy(&name.to_string(), read_file(path)).await?;
         report::note(&format!("a copy stays in {}, which --from accepts", copy.display()));
+        // A broken control plane takes no last backup, so only this one could undo the restore.
+        if let Some(newest) = catalog.names.last().filter(|it| *it != name) {
+            let copy = keep_copy(&newest.to_string(), catalog.open(newest)?).await?;
+            report::note(&format!("a copy of the latest backup stays in {}", copy.display()));
+        }
     }
     Ok((name.to_string(), catalog.names.clone()))
 }

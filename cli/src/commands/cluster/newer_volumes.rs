@@ -1,11 +1,11 @@
 //! Finds the workers that survive a restore with volumes that its backup does not know. The restored orchestrator would report such
 //! a worker as empty, and the managers could then destroy it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use model::volumes::SINCE_BACKUP;
-use model::{Description, State};
+use model::{Description, GroupId, State, tags};
 
 use super::account::Asset;
 use super::managers::{VolumeRecord, recorded_volumes};
@@ -13,21 +13,42 @@ use super::old_machines::OldMachine;
 use super::repair::{self, MAX_CONCURRENT_LOGINS};
 use crate::commands::cluster_access::home::Record;
 use crate::commands::cluster_spec::file::ClusterFile;
-use crate::report;
+use crate::report::{self, Failure};
 
-/// The machines in `current` whose volumes the backup has all on record.
-pub(super) fn unchanged(current: &VolumeRecord, backup: &State) -> BTreeSet<String> {
+/// For each machine in `current`, whether it has a volume that is not in the backup's record.
+pub(super) fn compare(current: &VolumeRecord, backup: &State) -> BTreeMap<String, bool> {
     let recorded = VolumeRecord::from_iter(backup.groups.values().flat_map(|it| recorded_volumes(it)));
-    within(current, &recorded)
+    compare_records(current, &recorded)
 }
 
-fn within(current: &VolumeRecord, recorded: &VolumeRecord) -> BTreeSet<String> {
-    let is_recorded = |id: &String, name: &String| recorded.get(id).is_some_and(|it| it.contains(name));
-    let unchanged = current.iter().filter(|(id, names)| names.iter().all(|name| is_recorded(id, name)));
-    unchanged.map(|(id, _)| id.clone()).collect()
+fn compare_records(current: &VolumeRecord, recorded: &VolumeRecord) -> BTreeMap<String, bool> {
+    let is_newer = |id: &String, name: &String| recorded.get(id).is_none_or(|it| !it.contains(name));
+    current.iter().map(|(id, names)| (id.clone(), names.iter().any(|name| is_newer(id, name)))).collect()
 }
 
-/// The surviving workers of which neither the old managers nor their own disks have shown that they are unchanged.
+/// Only a group can keep the record of a worker's volumes.
+pub(super) fn check_pools_are_known(
+    file: &ClusterFile,
+    assets: &[Asset],
+    backup: &State,
+) -> Result<(), Failure> {
+    let declared = repair::groups(file);
+    let is_known =
+        |group: &str| declared.iter().any(|it| it == group) || backup.group(&GroupId::new(group)).is_some();
+    let mut workers = assets.iter().filter(|it| repair::is_worker(file, it));
+    let Some(worker) = workers.find(|it| !is_known(it.tag(tags::GROUP))) else { return Ok(()) };
+    Err(Failure::new(format!(
+        "the worker {} belongs to group `{}`, which is neither in the backup nor in the file",
+        worker.instance.id,
+        worker.tag(tags::GROUP)
+    ))
+    .cause("the restored managers would not know that it may hold volumes")
+    .remedy("add its pool to Workers, or delete the machine at the provider; nothing was changed")
+    .exit(report::CONFLICT))
+}
+
+/// The surviving workers that may have newer volumes. A disk does not show the bind mounts of removed services, so it is inspected
+/// only if the old managers have not answered for its worker.
 pub(super) async fn find(
     file: &ClusterFile,
     record: &Record,
@@ -36,16 +57,19 @@ pub(super) async fn find(
     backup: &State,
 ) -> Vec<Asset> {
     let survivors = machines.iter().filter(|it| repair::is_surviving_worker(file, it, record.lineage));
-    let mut workers =
-        Vec::from_iter(survivors.filter(|it| !record.unchanged.contains(it.instance.id.as_str())).cloned());
+    let unknown =
+        survivors.clone().filter(|it| !record.has_newer_volumes.contains_key(it.instance.id.as_str()));
     let inspect = async |worker: &Asset| {
         let volumes = OldMachine::inspect(file, &worker.instance, Some(seed)).await.volumes?;
         Some((worker.instance.id.to_string(), volumes))
     };
-    let inspections = stream::iter(&workers).map(inspect).buffer_unordered(MAX_CONCURRENT_LOGINS);
+    let inspections = stream::iter(unknown).map(inspect).buffer_unordered(MAX_CONCURRENT_LOGINS);
     let on_disks: VolumeRecord = inspections.filter_map(std::future::ready).collect().await;
-    let unchanged = unchanged(&on_disks, backup);
-    workers.retain(|it| !unchanged.contains(it.instance.id.as_str()));
+    let mut has_newer = compare(&on_disks, backup);
+    has_newer.extend(record.has_newer_volumes.clone());
+    let workers = Vec::from_iter(
+        survivors.filter(|it| has_newer.get(it.instance.id.as_str()) != Some(&false)).cloned(),
+    );
     if !workers.is_empty() {
         let ids = Vec::from_iter(workers.iter().map(|it| it.instance.id.as_str())).join(", ");
         report::warn(&format!(
@@ -70,6 +94,7 @@ mod tests {
         let recorded = record(&[("same", &["db"]), ("grown", &["db"]), ("unknown", &[])]);
         let current =
             record(&[("same", &["db"]), ("grown", &["db", "new"]), ("empty", &[]), ("late", &["db"])]);
-        assert_eq!(Vec::from_iter(within(&current, &recorded)), ["empty", "same"]);
+        let unchanged = compare_records(&current, &recorded).into_iter().filter(|(_, has_newer)| !has_newer);
+        assert_eq!(Vec::from_iter(unchanged.map(|(id, _)| id)), ["empty", "same"]);
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn script(file: &ClusterFile, commands: &str) -> String {
     format!("{}{functions}{commands}\n", include_str!("repair/common.sh"))
 }
 
-fn groups(file: &ClusterFile) -> Vec<String> {
+pub(super) fn groups(file: &ClusterFile) -> Vec<String> {
     file.cluster.pools().map(|it| group_name(&file.name, &it.name)).collect()
 }
 
@@ -69,11 +69,15 @@ pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset]) -> String {
     )
 }
 
+pub(super) fn is_worker(file: &ClusterFile, asset: &Asset) -> bool {
+    asset.plugin.as_str() == file.plugin.types[0]
+        && asset.tag(CLUSTER_TAG) == file.name
+        && asset.tag(tags::GROUP) != file.control_plane()
+}
+
 /// Whether the machine is a worker that the managers of this lineage have not created.
 pub(super) fn is_surviving_worker(file: &ClusterFile, machine: &Asset, lineage: u32) -> bool {
-    machine.tag(CLUSTER_TAG) == file.name
-        && machine.tag(tags::GROUP) != file.control_plane()
-        && machine.lineage() != Some(lineage)
+    is_worker(file, machine) && machine.lineage() != Some(lineage)
 }
 
 /// Connects the surviving workers to the restored control plane, also those that are newer than the backup. `lineage` is that of the

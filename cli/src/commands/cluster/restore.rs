@@ -21,7 +21,7 @@ use super::managers::ManagersView;
 use super::old_machines::{self, Access, Fate, OldMachine};
 use super::restore_steps::{self, Restore, is_own_seed};
 use super::source::Source;
-use super::{checks, repair, seed, session, teardown};
+use super::{checks, newer_volumes, repair, seed, session, teardown};
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_spec::expand::SSH_KEY;
 use crate::commands::cluster_spec::file::{ClusterFile, ExistingGroup};
@@ -90,6 +90,7 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
     let is_moving = match_file(&mut file, &backup.managers.state, &assets)?;
     session::check_account(&file, &record, &assets).await?;
     check_owner(&file, &id, &assets)?;
+    newer_volumes::check_pools_are_known(&file, &assets, &backup.managers.state)?;
     let is_same = unfinished == Some(&backup.name) && record.properties == file.properties;
     let start = Start::of(&record, is_same, &assets, &file.control_plane());
     let keys = kubernetes_keys(&file, &backup.managers.state);
@@ -134,7 +135,8 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
         if record.restores.is_none() || restore.active(&record).next().is_some() {
             record.destroys = None;
         }
-        record.unchanged.clear();
+        // This run may have another backup, and the old managers may be gone.
+        record.has_newer_volumes.retain(|_, has_some| *has_some);
         record.restores = Some(restore.backup.name.clone());
         record.properties = file.properties.clone();
         record.replaces = restore.old.iter().map(|it| it.instance.id.to_string()).collect();
@@ -342,7 +344,10 @@ fn plan(file: &ClusterFile, restore: &Restore, assets: &[Asset], earlier: &[Clus
                 "to remove: Backups.To, which the file lacks; that storage may have later backups".into(),
             );
         } else if restore.old.iter().any(|it| it.fate(restore.consent()) == Fate::Destroy) {
-            lines.push("to lose: the backups on those machines, except the restored one and the last".into());
+            lines.push(
+                "to lose: the backups on those machines, except those that were copied to this machine"
+                    .into(),
+            );
         }
     }
     lines.push(format!("to keep: {}", summary(assets.iter().filter(|it| it.name() != file.control_plane()))));

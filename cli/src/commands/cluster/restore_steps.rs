@@ -144,7 +144,7 @@ impl Restore {
         self.check_protection(file, account, record, managers.as_ref()).await?;
         old_machines::check(&machines, self.consent(), &assets)?;
         if let Some(managers) = &managers {
-            record.unchanged = newer_volumes::unchanged(&managers.volumes, &self.backup.managers.state);
+            record.has_newer_volumes = newer_volumes::compare(&managers.volumes, &self.backup.managers.state);
         }
         if managers.is_some_and(|it| it.applied.is_some_and(|it| it.cluster.backups.is_some())) {
             take_last_backup(file, &machines, steps).await;

@@ -1,6 +1,6 @@
 //! What this machine stores about a cluster. Once the cluster runs, `cluster login` can write all of it again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
@@ -51,8 +51,8 @@ pub(crate) struct Record {
     pub(crate) replaces: Vec<String>,
     /// Those of them that it destroys rather than retires, once it has begun to do so.
     pub(crate) destroys: Option<Vec<String>>,
-    /// The machines that had no other volumes than the backup knows, when that restore last asked the old managers.
-    pub(crate) unchanged: BTreeSet<String>,
+    /// Whether each machine had volumes that the backup does not know, when that restore last asked the old managers.
+    pub(crate) has_newer_volumes: BTreeMap<String, bool>,
     /// The objects (`KIND/NAME`) and members that the provider's tags showed as protected before that restore.
     pub(crate) protected_objects: BTreeSet<String>,
     pub(crate) protected_members: BTreeSet<String>,

@@ -74,9 +74,12 @@ list_volumes() {
     all=$(kube get pv --request-timeout 10s -o \
         'jsonpath={range .items[*]}{.metadata.name}|{.spec.local.path}{.spec.hostPath.path}|{.spec.nodeAffinity}{"\n"}{end}') || return
     echo "$all" | awk -F'|' -v own="\"$own\"" '$2 != "" && ($3 !~ /hostname/ || index($3, own)) { print "pv/" $1 }'
-    paths=$(kube get pods -A --request-timeout 10s --field-selector "spec.nodeName=$own,metadata.namespace!=kube-system" -o \
-        'jsonpath={range .items[*].spec.volumes[*]}{.hostPath.path}{"\n"}{end}') || return
-    system='bin|boot|dev|etc/(cni|kubernetes|ssl)|lib|opt/cni|proc|run|sys|tmp|usr|var/(lib/(containerd|kubelet)|log|run)'
+    # shellcheck disable=SC2016 # These are the template's variables.
+    writable='{{range $pod := .items}}{{range $volume := $pod.spec.volumes}}{{if .hostPath}}{{range $pod.spec.containers}}{{range .volumeMounts}}
+        {{- if and (eq .name $volume.name) (not .readOnly)}}{{println $volume.hostPath.path}}{{end}}{{end}}{{end}}{{end}}{{end}}{{end}}'
+    paths=$(kube get pods -A --request-timeout 10s --field-selector "spec.nodeName=$own" -o "go-template=$writable") || return
+    # A part of the flavor's system paths. A path that is missing here only has its machine retired instead of destroyed.
+    system='dev|etc/(cni|kubernetes)|lib|opt/cni|proc|run|sys|tmp|usr/libexec|var/(lib/(calico|cilium|cni|containerd|etcd|kubelet)|log|run)'
     echo "$paths" | sed -E "\\#^/?\$|^/($system)(/|\$)#d; s|/\$||; s|^|hostpath|"
     for it in /var/lib/longhorn/replicas/*; do [ ! -e "$it" ] || echo "replica/${it##*/}"; done
 }

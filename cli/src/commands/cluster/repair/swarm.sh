@@ -19,7 +19,7 @@ list_volumes() {
     [ -d "$root" ] || { ! command -v dockerd >/dev/null; return; }
     for it in "$root"/volumes/*/_data; do [ ! -d "$it" ] || basename "${it%/*}"; done | sed -E '/^[0-9a-f]{64}$/d; s|^|volume/|'
     grep -ohs '"Source":"[^"]*","Destination":"[^"]*","RW":true,[^{}]*"Type":"bind"' "$root"/containers/*/config.v2.json | cut -d'"' -f4 |
-        sed -E '\#^/(dev|proc|run|sys|tmp|var/(lib/docker|log|run))(/|$)#d; s|^|bind/|'
+        sed -E '\#^/(dev|proc|run|sys|tmp|var/(lib/docker|log|run))(/|$)#d; s|/$||; s|^|bind|'
 }
 
 # The engine keeps its volumes, and starts no task without the Swarm's state.
