@@ -98,11 +98,16 @@ signal_all() { for id in $(running_tasks); do ctr -n k8s.io tasks kill -s "$1" "
 list_nodes() { kube get nodes -o 'jsonpath={range .items[*]}{.metadata.name}{"\n"}{end}'; }
 join_token() { :; }
 
-# On a worker, which finds the new control plane by itself. A kubelet registers its Node only when it starts, and a Node that is newer than
-# the backup may then get another range for its pods.
+# On a worker. It finds the new control plane by itself only if the backup has its Node, because the API servers then call its kubelet.
+# A kubelet registers its Node only when it starts, and a Node that is newer than the backup may then get another range for its pods.
 reconnect() { # the address of the new control plane, the restored Nodes
     [ -e "$boot/finished" ] || return 0
     ! echo "$2" | grep -qxF "$(cat /var/lib/infrakit-kubernetes/done)" || return 0
+    proxy=/etc/kubernetes/infrakit/haproxy.cfg
+    if [ -e $proxy ]; then
+        sed -i -E "s/^( server api-[0-9]+) .*:([0-9]+)\$/\\1 $1:\\2/" $proxy
+        systemctl restart kubernetes-proxy.service
+    fi
     ip link delete cni0 2>/dev/null || :
     systemctl restart kubelet
 }
