@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import time
+from functools import partial
 
 import storage
 from add_ons import DEAD_WEBHOOK, published, with_add_ons
@@ -112,6 +113,9 @@ def local_backups(cluster):
     def listed():
         return json.loads(LAPTOP.run(*command(cluster, "backups", "-o", "json")))["items"]
 
+    def has_listed_backup(server):
+        return set(on(server, "ls /var/lib/infrakit-backups").split()) & {it["name"] for it in listed()}
+
     def doctor():
         return cluster.infrakit("doctor", codes=range(9))
 
@@ -120,7 +124,9 @@ def local_backups(cluster):
         cluster.write({key: it for key, it in original.items() if key != "Backups"})
         check("Backups.To" in LAPTOP.show("infrakit", "apply", cluster.file, succeeds=False), "the bucket was removed unasked")
         LAPTOP.show("infrakit", "apply", cluster.file, "--yes")
-    until("each machine has a backup", lambda: len({it["machine"] for it in listed()}) == cluster.managers, 420, 5)
+    # Machines that take a backup in the same second give it the same name, which is listed once.
+    for server in cluster.servers(CONTROL_PLANE):
+        until(f"{server['private']} has a backup", partial(has_listed_backup, server), 420, 5)
     check("no copy of the backups is outside the cluster" in doctor(), "the doctor does not miss a bucket")
     local = cluster.read()
     for directory in ("/var/tmp", "/srv"):
