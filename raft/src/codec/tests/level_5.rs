@@ -99,7 +99,11 @@ fn the_changes_set_the_new_fields() {
     assert_eq!((counts, volumes.set_aside.len()), ((3, 2, 1), 1), "{web:?}");
     assert!(web.care.mark(&of_compute("i-2")).maintenance.is_some());
     assert!(state.group(&"scratch".into()).is_some_and(|it| it.spec.discards_data));
-    assert!(state.prunes.values().any(|it| it.volumes.contains("volume a on i-0")), "{:?}", state.prunes);
+    assert!(
+        state.prunes.values().any(|it| it.volumes.contains("volume a on instance i-0")),
+        "{:?}",
+        state.prunes
+    );
 }
 
 #[test]
