@@ -108,7 +108,9 @@ reconnect() { # the address of the new control plane, the restored Nodes
         sed -i -E "s/^( server api-[0-9]+) .*:([0-9]+)\$/\\1 $1:\\2/" $proxy
         systemctl restart kubernetes-proxy.service
     fi
-    ip link delete cni0 2>/dev/null || :
+    # Without this file, no pod starts until Flannel has written the new range. Another Node may have the old range by now.
+    rm -f /run/flannel/subnet.env
+    for it in cni0 flannel.1; do ip link delete $it 2>/dev/null || :; done
     systemctl restart kubelet
 }
 
