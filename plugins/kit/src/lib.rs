@@ -8,6 +8,7 @@ pub mod backend_probe;
 pub mod boot;
 pub mod certificate_copies;
 pub mod escape;
+pub mod fetch;
 pub mod instance_log;
 pub mod listing;
 pub mod logging;

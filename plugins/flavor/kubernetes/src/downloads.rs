@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kit::fetch::{get, is_absent};
 use kit::http::StatusCode;
 use model::Problem;
 use spi::Finding;
 use spi::boot::Architecture;
 
 use crate::cluster::Cluster;
-use crate::fetch::{get, is_absent};
 use crate::properties::{PROGRAMS, Role, problem};
 
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -17,7 +17,6 @@ mod core_dns;
 mod downloads;
 mod drain;
 mod etcd;
-mod fetch;
 mod flavor;
 mod gpus;
 mod health;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use kit::fetch;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout};
 
 use super::manifest::{self, Object};
-use crate::fetch;
 use crate::machine::short_hash;
 use crate::properties::AddOnSource;
 use crate::watch::lock;

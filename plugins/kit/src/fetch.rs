@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use kit::http::{Bytes, Client, Config, Request, StatusCode, Tls, header};
 use tokio::time::Instant;
+
+use crate::http::{Bytes, Client, Config, Request, Response, StatusCode, Tls, header};
 
 const MAX_REDIRECTS: usize = 5;
 /// A registry answers 404 unless the request names the format of the image's manifest.
@@ -11,7 +12,7 @@ const ACCEPT: &str = "*/*, application/vnd.oci.image.index.v1+json, application/
     application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json";
 
 /// Follows redirects. With a `limit` of 0, the body is not read.
-pub(crate) async fn get(url: &str, limit: usize, timeout: Duration) -> Result<http::Response<Bytes>, String> {
+pub async fn get(url: &str, limit: usize, timeout: Duration) -> Result<Response<Bytes>, String> {
     let client = Client::new(&Config::for_api(Tls::default())).map_err(|it| it.to_string())?;
     let (mut url, until) = (url.to_owned(), Instant::now() + timeout);
     for _ in 0..=MAX_REDIRECTS {
@@ -35,6 +36,6 @@ pub(crate) async fn get(url: &str, limit: usize, timeout: Duration) -> Result<ht
 }
 
 /// Other failures prove nothing, because the machines may have other routes, certificates and permissions than the managers.
-pub(crate) fn is_absent(status: StatusCode) -> bool {
+pub fn is_absent(status: StatusCode) -> bool {
     [StatusCode::NOT_FOUND, StatusCode::GONE].contains(&status)
 }
