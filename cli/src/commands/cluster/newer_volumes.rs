@@ -47,8 +47,8 @@ pub(super) fn check_pools_are_known(
     .exit(report::CONFLICT))
 }
 
-/// The surviving workers that may have newer volumes. A disk does not show the bind mounts of removed services, so it is inspected
-/// only if the old managers have not answered for its worker.
+/// The surviving workers that may have newer volumes. The old managers may not have seen the latest volume yet, and a disk does not
+/// show the bind mounts of removed services, so either can name a worker.
 pub(super) async fn find(
     file: &ClusterFile,
     record: &Record,
@@ -58,15 +58,15 @@ pub(super) async fn find(
 ) -> Vec<Asset> {
     let survivors = machines.iter().filter(|it| repair::is_surviving_worker(file, it, record.lineage));
     let unknown =
-        survivors.clone().filter(|it| !record.has_newer_volumes.contains_key(it.instance.id.as_str()));
+        survivors.clone().filter(|it| record.has_newer_volumes.get(it.instance.id.as_str()) != Some(&true));
     let inspect = async |worker: &Asset| {
         let volumes = OldMachine::inspect(file, &worker.instance, Some(seed)).await.volumes?;
         Some((worker.instance.id.to_string(), volumes))
     };
     let inspections = stream::iter(unknown).map(inspect).buffer_unordered(MAX_CONCURRENT_LOGINS);
     let on_disks: VolumeRecord = inspections.filter_map(std::future::ready).collect().await;
-    let mut has_newer = compare(&on_disks, backup);
-    has_newer.extend(record.has_newer_volumes.clone());
+    let mut has_newer = record.has_newer_volumes.clone();
+    has_newer.extend(compare(&on_disks, backup));
     let workers = Vec::from_iter(
         survivors.filter(|it| has_newer.get(it.instance.id.as_str()) != Some(&false)).cloned(),
     );
