@@ -244,6 +244,7 @@ fn wait(it: &Wait, next: Next<'_>) -> pb::Wait {
         subject: it.subject(),
         acts: Acts::for_the_end_of(it).as_str().to_owned(),
         next: next.after(it).unwrap_or_default(),
+        refusal: String::new(),
     }
 }
 
@@ -269,6 +270,7 @@ impl pb::Condition {
         match self.r#type.as_str() {
             "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" | "ImageWatchStopped" => true,
             "BackupLate" | "NotificationsFailing" | "AddOnsDegraded" | "MachinesOverdue" => true,
+            "MembersImpaired" => true,
             "Healthy" => self.status == "False",
             _ => false,
         }
@@ -276,8 +278,14 @@ impl pb::Condition {
 
     /// Whether it names a risk to something that works.
     pub fn is_warning(&self) -> bool {
-        ["NoExternalBackup", "BackupMissing", "BackupStorageShared", "ClusterTimeSkewed"]
-            .contains(&self.r#type.as_str())
+        [
+            "NoExternalBackup",
+            "BackupMissing",
+            "BackupStorageShared",
+            "ClusterTimeSkewed",
+            "VersionUnsupported",
+        ]
+        .contains(&self.r#type.as_str())
     }
 }
 

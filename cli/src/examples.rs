@@ -5,6 +5,7 @@ use clap::Command;
 /// Each command that runs, and how it is called.
 const EXAMPLES: &[&str] = &[
     "cluster init prod.yaml --provider hetzner --flavor kubernetes",
+    "cluster versions",
     "cluster create prod.yaml",
     "cluster render prod.yaml",
     "cluster login prod.yaml",

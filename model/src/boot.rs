@@ -11,6 +11,11 @@ use crate::time::{Millis, Timestamp};
 /// The flavor property that turns the boot service on. The managers read it themselves, also inside a `combo`.
 pub const PROPERTY: &str = "BootService";
 
+/// The name of a boot step that fails only if a download site refuses the machine's address, so that another machine may succeed.
+pub const ADDRESS_CHECK: &str = "check the download sites";
+/// How many machines in a row are replaced for that. After these, the cause is probably not the address.
+pub const MAX_BLOCKED_MACHINES: usize = 2;
+
 /// Every value of [`PROPERTY`] in a flavor's properties. A valid spec has at most one.
 pub fn settings_in(properties: &Opaque) -> Vec<Value> {
     let mut found = Vec::new();
@@ -90,6 +95,11 @@ pub enum BootChange {
 }
 
 impl Boot {
+    /// Whether it has failed in the step [`ADDRESS_CHECK`].
+    pub fn is_blocked(&self) -> bool {
+        matches!(&self.end, Some(BootEnd::Failed { step, .. }) if step == ADDRESS_CHECK)
+    }
+
     /// The first caller may still report after the token has expired, but gets no data then.
     pub fn admits(&self, caller: &TokenId, now: Timestamp) -> Result<(), BadToken> {
         match &self.caller {

@@ -26,6 +26,7 @@ pub mod tags;
 pub mod terraform;
 pub mod text;
 pub mod time;
+pub mod versions;
 
 pub use access::Role;
 pub use access::{redaction, secret};

@@ -16,8 +16,10 @@ mod login;
 mod managers;
 mod newer_volumes;
 mod old_machines;
+mod program;
 mod protection;
 mod recover;
+mod refusals;
 mod repair;
 mod restore;
 mod restore_steps;
@@ -27,6 +29,7 @@ pub(crate) mod shell;
 mod source;
 mod teardown;
 mod upgrade;
+mod versions;
 
 use clap::Subcommand;
 
@@ -42,6 +45,11 @@ use source::Source;
 pub(crate) enum ClusterVerb {
     /// Write the file for a new cluster
     Init(init::InitArgs),
+    /// List the versions of Kubernetes, with their end of life and the components that match them
+    ///
+    /// `Version: "1.36"` in a cluster's file gets the newest patch release, which may be later than the known one. VERIFIED is
+    /// `run` if InfraKit's tests run that version, and `read` if InfraKit was only checked against its release notes.
+    Versions,
     /// Create the cluster that a file declares, and log in to it
     ///
     /// Checks the file with the provider, shows the plan, and asks for confirmation. The command ends when a test workload has
@@ -107,6 +115,7 @@ pub(crate) enum ClusterVerb {
 pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
         ClusterVerb::Init(args) => init::run(args, global).await,
+        ClusterVerb::Versions => versions::run(global),
         ClusterVerb::Create(args) => Box::pin(create::run(args, global)).await,
         ClusterVerb::Render(source) => render(&source, global).await,
         ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,

@@ -2,7 +2,9 @@
 
 pub(super) mod expand;
 pub(super) mod file;
+pub(super) mod offers;
 pub(crate) mod providers;
+mod release;
 pub(super) mod settings;
 #[cfg(all(test, feature = "default"))]
 mod tests;

@@ -34,8 +34,8 @@ pub(super) fn page() -> String {
             has.network,
             has.firewall,
             has.load_balancer,
-            has.machine_type.is_some(),
-            has.image,
+            !has.machine_types.is_empty(),
+            has.image.is_some(),
             has.spot,
             has.cloud_controller,
         ];

@@ -4,6 +4,7 @@
 //! of the wake-up. An empty report is not proposed.
 
 mod balancers;
+mod blocked;
 mod holds;
 mod interruptions;
 mod lost;
@@ -90,6 +91,8 @@ pub(super) struct Reconciler<W> {
     interruptions: BTreeMap<InstanceRef, Timestamp>,
     /// The flavors and last descriptions of members that are missing from the listings.
     last_seen: BTreeMap<InstanceRef, (model::Part, model::Description)>,
+    /// When a slot has had too many machines with a blocked address.
+    always_blocked: BTreeMap<Slot, Timestamp>,
     reviews: Reviews,
     inspections: Inspections,
     comparing: BTreeSet<(Revision, Revision)>,
@@ -173,6 +176,7 @@ impl<W: World> Reconciler<W> {
             failed: BTreeSet::new(),
             interruptions: BTreeMap::new(),
             last_seen: BTreeMap::new(),
+            always_blocked: BTreeMap::new(),
             reviews: Reviews::default(),
             inspections: Default::default(),
             comparing: BTreeSet::new(),
@@ -302,6 +306,7 @@ impl<W: World> Reconciler<W> {
         self.strays.retain(|instance, _| self.observed.held_off.contains_key(instance));
         self.refused.retain(|_, refused| now < refused.last + LAST_PAUSE + LAST_PAUSE);
         self.observed.conflicts.retain(|instance, _| group.occupied(instance).is_some());
+        self.observed.impaired.retain(|instance, _| group.occupied(instance).is_some());
         self.observed.unprepared.retain(|slot| self.observed.backoff.contains_key(slot));
         let State { cluster: Some(cluster), lineages, .. } = &*published.state else { return };
         let mut has_looked = false;

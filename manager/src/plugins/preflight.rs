@@ -91,7 +91,7 @@ impl Plugins {
         {
             return false;
         }
-        stored.instance != spec.template.instance
+        !stored.has_instance_of(&spec.template)
             || stored.flavor.plugin != spec.template.flavor.plugin
             || self.can_update(&stored.flavor, &spec.template.flavor).await != Ok(true)
     }

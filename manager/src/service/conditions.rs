@@ -2,8 +2,9 @@
 
 use api::proto as pb;
 use model::objects::Target;
+use model::observed::Observed;
 use model::problem::excerpt;
-use model::{ObjectKey, State};
+use model::{GroupState, ObjectKey, State};
 
 use crate::controllers::status::{Progress, Status};
 
@@ -25,6 +26,21 @@ pub(super) fn pending_prune(state: &State, key: &ObjectKey) -> Option<pb::Condit
         .values()
         .any(|it| it.keys.contains(key))
         .then(|| holds("PendingPrune", "AwaitsSuccessors", message.to_owned(), "infrakit status".to_owned()))
+}
+
+pub(super) fn of_impaired_members(group: &GroupState, observed: &Observed) -> Option<pb::Condition> {
+    let (instance, what) = observed.impaired.first_key_value()?;
+    let others = match observed.impaired.len() - 1 {
+        0 => String::new(),
+        count => format!(" ({count} more are impaired)"),
+    };
+    let message = format!("Instance {}: {what}{others}", instance.id);
+    Some(holds(
+        "MembersImpaired",
+        "ReportedByFlavor",
+        message,
+        format!("infrakit describe {}", group.spec.id),
+    ))
 }
 
 pub(super) fn of_add_ons(all: &[spi::AddOnStatus]) -> Vec<pb::Condition> {

@@ -12,7 +12,7 @@ use api::proto::groups_server::Groups;
 use api::{Code, Error, proto as pb};
 use futures_util::Stream;
 use model::command::{Settle, Verb};
-use model::observed::{Item, Items};
+use model::observed::{Item, Items, Observed};
 use model::plan::{Unasked, operators_word};
 use model::state::{Member, Occupied};
 use model::status::{SlotStatus, slots, status};
@@ -327,6 +327,12 @@ impl Service {
                 ..Default::default()
             });
         }
+        if let Some(Assessment { observed, .. }) = assessment {
+            shown.conditions.extend(super::conditions::of_impaired_members(group, observed));
+            for wait in shown.waits.iter_mut().filter(|it| it.reason == "SlotBackoff") {
+                refusal_in(&wait.subject, group, observed).clone_into(&mut wait.refusal);
+            }
+        }
         let add_ons = assessment.and_then(|_| self.assessments.add_ons(group));
         shown.conditions.extend(super::conditions::of_add_ons(&add_ons.unwrap_or_default()));
         for (slot, status) in shown.slots.iter_mut().zip(slots) {
@@ -398,5 +404,16 @@ impl Service {
             }
         });
         ReceiverStream::new(stream)
+    }
+}
+
+/// The field `refusal` of a slot's wait.
+fn refusal_in(slot: &str, group: &GroupState, observed: &Observed) -> &'static str {
+    let is_empty = |it: &Slot| group.roster.get(it).and_then(Member::occupied).is_none();
+    match observed.backoff.iter().find(|(it, _)| it.to_string() == slot) {
+        Some((slot, _)) if !is_empty(slot) || observed.unprepared.contains(slot) => "",
+        Some((_, backoff)) if backoff.capacity_refusals > 0 => "Shortage",
+        Some((_, backoff)) if backoff.failures > 0 => "Failure",
+        _ => "",
     }
 }

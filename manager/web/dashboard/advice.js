@@ -7,7 +7,7 @@ import { number, pageOf, path, words } from "./format.js";
 import { commandLine, countdown, icon, rowState, rowTone, sentence } from "./widgets.js";
 
 const MAX_WAITS = 3;
-const TROUBLES = "UnexpectedInstance Duplicated Stalled Degraded AddOnsDegraded ImageWatchStopped".split(" ");
+const TROUBLES = "UnexpectedInstance Duplicated Stalled Degraded AddOnsDegraded ImageWatchStopped MembersImpaired".split(" ");
 
 // By the words of the command.
 export const EFFECTS = {

@@ -83,6 +83,10 @@ pub struct Observed {
     pub conflicts: BTreeMap<InstanceRef, Refusals>,
     /// The slots in `backoff` whose flavor refused to prepare the latest instance.
     pub unprepared: BTreeSet<Slot>,
+    /// New members that are replaced because a download site blocks their address, each with its slot and the time.
+    pub blocked: BTreeMap<InstanceRef, (Slot, Timestamp)>,
+    /// Healthy members whose flavor has reported a fault that a replacement would not cure, with its message.
+    pub impaired: BTreeMap<InstanceRef, String>,
     /// Whether members of the first template get the second one while they run, as their flavor has said.
     pub in_place: BTreeMap<(Revision, Revision), bool>,
     /// Where the flavor could not be asked that: when it is asked again.

@@ -16,6 +16,7 @@ use serde_json::Value;
 use super::field::Field;
 use super::spec::{Kind, Relations};
 use crate::ids::{GroupId, ObjectKey, PluginName};
+use crate::versions::VERSIONS;
 
 pub use backups::{BackupLocation, Backups};
 pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
@@ -112,6 +113,11 @@ impl Cluster {
     /// The key that `resolved` has if the cluster was created with a cloud controller.
     pub const CLOUD_CONTROLLER: &str = "CloudController";
 
+    /// The start of the keys in `resolved` that have the Kubernetes release for a `Version` as it was written.
+    pub const RELEASE: &str = "Kubernetes.Release.";
+    /// The start of the keys in `resolved` that have the version of containerd for a Kubernetes release.
+    pub const CONTAINERD: &str = "Kubernetes.Containerd.";
+
     pub fn read(root: &Field<'_>) -> Self {
         let stored = root.get("options").with_only(&["Resolved", "Groups", "Images"]);
         let keys = [
@@ -178,6 +184,20 @@ impl Cluster {
         self.backups.as_ref().filter(|it| it.to != BackupLocation::Machines)
     }
 
+    /// `Kubernetes.Version`, as written.
+    pub fn kubernetes_version(&self) -> Option<&str> {
+        match &self.orchestrator {
+            Orchestrator::Kubernetes { version, .. } => Some(version),
+            Orchestrator::Swarm { .. } => None,
+        }
+    }
+
+    /// The Kubernetes release, unless the cluster got it from InfraKit 0.5.0, which pinned nothing for it.
+    pub fn pinned_release(&self) -> Option<&str> {
+        let release = self.resolved.get(&format!("{}{}", Self::RELEASE, self.kubernetes_version()?))?;
+        self.resolved.contains_key(&format!("{}{release}", Self::CONTAINERD)).then_some(release)
+    }
+
     pub fn is_kubernetes(&self) -> bool {
         matches!(self.orchestrator, Orchestrator::Kubernetes { .. })
     }
@@ -189,7 +209,7 @@ impl Orchestrator {
         if kubernetes.is_absent() == swarm.is_absent() {
             cluster.wrong(
                 "exactly one of Kubernetes and Swarm is required",
-                "write `Kubernetes: {Version: 1.34.3}` or `Swarm: {}`",
+                format!("write `Kubernetes: {{Version: \"{}\"}}` or `Swarm: {{}}`", VERSIONS.newest().name),
             );
         }
         let mut taken = vec![("Provider.Network", provider.network())];

@@ -1,7 +1,7 @@
 //! In-place updates: the flavor applies a new template to a running member, which is not replaced.
 //!
-//! This is possible when the templates differ only in the flavor's properties. The member counts as having
-//! the new template from the entry with `Fact::Updating`, and the flavor is called until the update succeeds.
+//! This is possible when the templates differ only in the flavor's properties, or in `FallbackTypes`. The member counts as
+//! having the new template from the entry with `Fact::Updating`, and the flavor is called until the update succeeds.
 //! An in-place update has no intent.
 
 use super::context::Context;
@@ -25,7 +25,7 @@ impl GroupState {
             return false;
         }
         let Some(old) = self.templates.get(&template).map(|it| &it.template) else { return false };
-        old.instance == new.instance && old.flavor.plugin == new.flavor.plugin && old.flavor != new.flavor
+        old != new && old.flavor.plugin == new.flavor.plugin && old.has_instance_of(new)
     }
 
     /// How many may be brought to another template at once: as many as may be replaced.

@@ -11,6 +11,8 @@ pub const KINDS: &[&Kind] = include!(concat!(env!("OUT_DIR"), "/kinds.rs"));
 pub const BLUEPRINTS: &[(&str, &dyn blueprint::Blueprint)] = &[
     #[cfg(feature = "aws")]
     ("aws", &aws::ClusterBlueprint),
+    #[cfg(feature = "digitalocean")]
+    ("digitalocean", &digitalocean::ClusterBlueprint),
     #[cfg(feature = "docker")]
     ("docker", &docker::ClusterBlueprint),
     #[cfg(feature = "hetzner")]
@@ -24,6 +26,44 @@ pub fn kind(name: &str) -> Option<&'static Kind> {
     // 1&1 has become IONOS.
     let name = if name == "oneandone" { "ionos" } else { name };
     KINDS.iter().copied().find(|kind| kind.name == name)
+}
+
+/// For each key of a kind's options, the environment variables that count after the option's own.
+pub fn aliases(kind: &str) -> &'static [(&'static str, &'static [&'static str])] {
+    match kind {
+        #[cfg(feature = "aliyun")]
+        "aliyun" => aliyun::ALIASES,
+        #[cfg(feature = "azure")]
+        "azure" => azure::ALIASES,
+        #[cfg(feature = "digitalocean")]
+        "digitalocean" => digitalocean::ALIASES,
+        #[cfg(feature = "google")]
+        "google" => google::ALIASES,
+        #[cfg(feature = "ibmcloud")]
+        "ibmcloud" => ibmcloud::ALIASES,
+        #[cfg(feature = "maas")]
+        "maas" => maas::ALIASES,
+        #[cfg(feature = "oneview")]
+        "oneview" => oneview::ALIASES,
+        #[cfg(feature = "packet")]
+        "packet" => packet::ALIASES,
+        #[cfg(feature = "vsphere")]
+        "vsphere" => vsphere::ALIASES,
+        _ => &[],
+    }
+}
+
+/// The environment variables from which a kind reads a credential that is no option.
+pub fn credential_variables(kind: &str) -> Vec<String> {
+    match kind {
+        #[cfg(feature = "aliyun")]
+        "aliyun" => aliyun::credential_variables(),
+        #[cfg(feature = "azure")]
+        "azure" => azure::credential_variables(),
+        #[cfg(feature = "openstack")]
+        "openstack" => openstack::credential_variables(),
+        _ => Vec::new(),
+    }
 }
 
 #[cfg(test)]

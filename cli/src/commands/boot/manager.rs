@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit::boot::named_step;
+use kit::boot::{WRITE_FILE, named_step};
 use spi::boot::{Architecture, BootData, ManagerSetup};
 use template::shell_quote;
 
@@ -83,7 +83,7 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
     .map(|(name, value)| format!("{name}={}\n", shell_quote(value)));
     named_step(
         "start the manager",
-        &format!("{}write_files() {{\n{}}}\n{SCRIPT}", variables.concat(), files.concat()),
+        &format!("{}write_files() {{\n{}}}\n{WRITE_FILE}{SCRIPT}", variables.concat(), files.concat()),
     )
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn update_script(
     let assignments = shell_quote(&String::from_iter(variables.iter().map(assignment)));
     let files = String::from_iter(files.iter().map(put));
     format!(
-        "write_files() {{\n{files}printf %s {assignments} >>{ENVIRONMENT_FILE}\n}}\n{}",
+        "write_files() {{\n{files}printf %s {assignments} >>{ENVIRONMENT_FILE}\n}}\n{WRITE_FILE}{}",
         include_str!("update.sh")
     )
 }

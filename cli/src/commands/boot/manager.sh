@@ -6,7 +6,7 @@ give_up() { echo "$*" >&2; exit 78; }
 [ -d /run/systemd/system ] || give_up "BootService.Manager needs systemd; use an image that has it"
 : "${INFRAKIT_ADDRESS:?this machine has no route to a manager}"
 # The files contain credentials, so only root and the services can read them.
-put() { printf %s "$2" | install -D -g infrakit -m "${3:-640}" /dev/stdin "$1"; }
+put() { printf %s "$2" | write_file "$1" "${3:-640}" root:infrakit; }
 
 # get MANAGER NAME FILE prints the HTTP status.
 get() {

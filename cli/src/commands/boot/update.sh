@@ -1,7 +1,7 @@
 # shellcheck shell=sh # manager.rs defines write_files.
 set -eu
 umask 077
-put() { printf %s "$2" | install -D -g infrakit -m 640 /dev/stdin "$1"; }
+put() { printf %s "$2" | write_file "$1" 640 root:infrakit; }
 digest() { cat /etc/infrakit/plugins.env /etc/infrakit/files/* 2>/dev/null | sha256sum; }
 
 write_files

@@ -19,11 +19,13 @@ use crate::report::{self, Failure};
 pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Global) -> Result<u8, Failure> {
     out.check()?;
     let Submission { declared, asked, client, cluster } = files.read(global).await?;
-    if out.is_set() && cluster.is_some_and(|it| it.changes_hosts) {
+    if out.is_set() && cluster.as_ref().is_some_and(|it| it.changes_hosts) {
         return Err(Failure::usage("a change of Provider.Hosts cannot be saved as a plan")
             .remedy("run `infrakit apply FILE` without a saved plan"));
     }
-    let mut plan = request::plan(&client, &asked).await.map_err(|it| declared.placed(it))?;
+    let price = async { cluster.as_ref()?.file.quote().await };
+    let (plan, price) = tokio::join!(request::plan(&client, &asked), price);
+    let mut plan = plan.map_err(|it| declared.placed(it))?;
     let groups = &mut plan.groups.get_or_insert_default().planned;
     for (planned, findings) in groups.iter_mut().zip(declared.findings()) {
         planned.warnings = planned.warnings.iter().map(|it| format!("{}: {it}", planned.group)).collect();
@@ -42,6 +44,7 @@ pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Glob
     if !out.is_all() || is_refused {
         planned::print(&plan, global)?;
     }
+    price.inspect(|it| report::note(it));
     if is_refused {
         return Ok(report::CONFLICT);
     }

@@ -10,6 +10,7 @@ use spi::Instances;
 use spi::boot::BootService;
 
 use super::account::Account;
+use super::program::{self, Target};
 use crate::commands::bootstrap;
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
@@ -48,6 +49,7 @@ pub(super) async fn run(
     let isolated = Global { plugins_dir: Some(account.plugins_dir.clone()), ..global.clone() };
     secrets.extend(file.credentials()?.secrets());
     bootstrap::check_flavors(&declared, secrets, &isolated).await?;
+    let mut targets = Vec::new();
     for (pool, group) in file.cluster.pools().zip(&declared.specs) {
         let part = &group.template.instance;
         let is_overridden = !pool.properties.is_null() || !file.cluster.provider.properties.is_null();
@@ -65,12 +67,11 @@ pub(super) async fn run(
             ..it
         };
         checked.map_err(|it| file.refused(placed(it)))?;
-        if let Some(architecture) =
-            BootService::of(&group.template.flavor.properties)?.and_then(|it| it.architecture)
-        {
-            super::handover::program(architecture)?;
-        }
+        let architecture = BootService::of(&group.template.flavor.properties)?.and_then(|it| it.architecture);
+        targets.extend(Target::of_pool(file, pool, architecture));
     }
+    targets.extend(Target::of_hosts(file).await);
+    program::check(&targets)?;
     declared.findings().flat_map(|it| it.warnings).chain(expansion.warnings).for_each(|it| report::warn(&it));
     Ok(declared)
 }
@@ -83,8 +84,8 @@ fn without_references(properties: &Opaque) -> Opaque {
     )
 }
 
-/// The plan for people.
-pub(super) fn plan(file: &ClusterFile, declared: &Declared) -> String {
+/// The plan for people. It also warns of sold-out types.
+pub(super) async fn plan(file: &ClusterFile, declared: &Declared) -> String {
     let cluster = &file.cluster;
     let objects = declared.objects.iter().filter(|it| it.key.kind.as_str() == "resource");
     let resources = objects
@@ -95,13 +96,15 @@ pub(super) fn plan(file: &ClusterFile, declared: &Declared) -> String {
             PoolSize::Fixed(size) => size.to_string(),
             PoolSize::Autoscaled { min, max } => format!("{min} to {max}"),
         };
-        let kind = [Some("machine"), pool.machine_type.as_deref(), pool.is_spot.then_some("(spot)")];
+        let types = Vec::from_iter(pool.types()).join(" or ");
+        let kind = [
+            Some("machine"),
+            pool.machine_type.as_ref().map(|_| types.as_str()),
+            pool.is_spot.then_some("(spot)"),
+        ];
         vec![group.id.to_string(), count, Vec::from_iter(kind.into_iter().flatten()).join(" ")]
     });
-    let orchestrator = match &cluster.orchestrator {
-        blueprint::Orchestrator::Kubernetes { version, .. } => format!("Kubernetes {version}"),
-        blueprint::Orchestrator::Swarm { .. } => "Docker Swarm".to_owned(),
-    };
+    let orchestrator = file.release().map_or("Docker Swarm".to_owned(), |it| format!("Kubernetes {it}"));
     let location = cluster.provider.location.as_ref().map(|it| format!(" in {it}")).unwrap_or_default();
     let table = crate::output::aligned(&["CREATE", "COUNT", "TYPE"], resources.chain(pools));
     let mut text =
@@ -110,5 +113,6 @@ pub(super) fn plan(file: &ClusterFile, declared: &Declared) -> String {
         let from = Vec::from_iter(cluster.access.from.iter().map(ToString::to_string));
         text += &format!("\nThe firewall admits {} to SSH and the APIs.\n", from.join(", "));
     }
+    text.extend(file.quote().await.map(|it| format!("\n{it}\n")));
     text
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use model::boot::MAX_BLOCKED_MACHINES;
 use tokio::time::sleep;
 
 use super::account::{Account, Asset, POLL_INTERVAL, summary};
@@ -58,7 +59,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
     let _lock = home::lock(&file.name)?;
     let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
     let mut assets = account.list().await?;
-    assets.retain(|it| !it.holds_data);
+    assets.retain(|it| !it.holds_data && !record.has_abandoned(it.owner()));
     session::check_account(&file, &record, &assets).await?;
     let start = Start::of(&file, &record, &assets)?;
     let mut declared = None;
@@ -67,7 +68,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
         credentials::check_storage(&file.name, file.cluster.backups.as_ref()).await?;
     }
     let plan = match &declared {
-        Some(declared) if start != Start::Continue => checks::plan(&file, declared),
+        Some(declared) if start != Start::Continue => checks::plan(&file, declared).await,
         _ => format!("continuing with cluster `{}`, which has {}", file.name, summary(&assets)),
     };
     if args.dry_run {
@@ -79,6 +80,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
         confirm(args.yes, &format!("This {earlier}creates cluster `{}`", file.name), &file.name).await?;
     }
     match (start, assets.iter().find(|it| it.instance.id.as_str() == record.seed)) {
+        (Start::Fresh, _) if !record.abandoned.is_empty() => record.enter(&file.name, Phase::Discarding)?,
         (Start::Fresh, _) => session::forget(&file.name, &mut record)?,
         (Start::Again, Some(seed))
             if record.phase == Phase::HandingOver && !handover::revoke(&file, &seed.instance).await? =>
@@ -153,6 +155,19 @@ impl Start {
 enum Stop {
     Fail(Failure),
     Discard(Failure),
+    /// A download site blocks the seed's address.
+    Blocked(Failure),
+}
+
+impl Stop {
+    async fn after_boot(seed: &Seed<'_>, result: Result<(), Failure>) -> Result<(), Self> {
+        let Err(failure) = result else { return Ok(()) };
+        if !seed.is_blocked().await {
+            return Err(Self::Fail(failure));
+        }
+        let remedy = "run this command again, or set Install.Mirror and Install.RegistryMirrors in Kubernetes.Properties";
+        Err(Self::Blocked(failure.remedy(remedy)))
+    }
 }
 
 impl From<Failure> for Stop {
@@ -169,7 +184,8 @@ async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> 
     let began = Instant::now();
     loop {
         let (waited, lag) = (began.elapsed(), account.lag().await?);
-        let machines = account.machines().await?;
+        let mut machines = account.machines().await?;
+        machines.retain(|it| !record.has_abandoned(it.owner()));
         let (own, all): (_, Vec<_>) = match record.restores {
             None => (&record.id, machines.iter().map(|it| it.owner().to_owned()).collect()),
             Some(_) => (
@@ -222,34 +238,7 @@ impl Creation {
         if self.record.phase == Phase::Discarding {
             self.discard().await?;
         }
-        if let (Phase::Absent | Phase::Creating, Some(declared)) = (self.record.phase, declared) {
-            self.steps.waits("preparing", "an image is built only once, and takes minutes");
-            self.file.prepare().await?;
-            let seed = seed::create(
-                &self.file,
-                declared,
-                &self.account,
-                &mut self.record,
-                self.until,
-                &mut self.steps,
-            )
-            .await?;
-            if self.restore.is_some() {
-                restore_steps::check_is_own_seed(&self.account, &self.record, &seed).await?;
-            }
-            self.record.seed = seed;
-            self.record.enter(&self.file.name, Phase::Seeded)?;
-            self.steps.done(&format!("created the first machine, instance {}", self.record.seed));
-        }
-        // The cluster may have replaced its seed since an earlier run.
-        let has_seed =
-            self.account.machines().await?.iter().any(|it| it.instance.id.as_str() == self.record.seed);
-        if (self.record.phase == Phase::Seeded || self.record.phase == Phase::HandingOver && has_seed)
-            && let Some(failure) = self.boot_seed().await?
-        {
-            self.discard().await?;
-            return Err(failure);
-        }
+        self.start_seed(declared).await?;
         let Self { file, account, record, restore, until, steps } = self;
         let mut machines = account.machines().await?;
         machines.retain(|it| it.owner() == record.id);
@@ -277,7 +266,7 @@ impl Creation {
         if file.cluster.backups.is_some() {
             credentials::save_key(&session.client, &file.name).await?;
         }
-        growth::follow(&session.client, &file.control_plane(), *until, steps).await?;
+        growth::follow(&session.client, file, *until, steps).await?;
         restore_steps::protect_again(file, &session, record).await?;
         for member in std::mem::take(&mut record.protected_members) {
             report::warn(&format!("{member} was protected, and is no member of the restored cluster"));
@@ -315,6 +304,68 @@ impl Creation {
         Ok(commands)
     }
 
+    /// Creates and boots the seed, unless an earlier run has done that.
+    async fn start_seed(&mut self, declared: Option<&Declared>) -> Result<(), Failure> {
+        loop {
+            if let (Phase::Absent | Phase::Creating, Some(declared)) = (self.record.phase, declared) {
+                self.create_seed(declared).await?;
+            }
+            // The cluster may have replaced its seed since an earlier run.
+            let has_seed =
+                self.account.machines().await?.iter().any(|it| it.instance.id.as_str() == self.record.seed);
+            let boots =
+                self.record.phase == Phase::Seeded || self.record.phase == Phase::HandingOver && has_seed;
+            let may_repeat = declared.is_some()
+                && self.restore.is_none()
+                && self.record.abandoned.len() < MAX_BLOCKED_MACHINES;
+            match if boots { self.boot_seed().await } else { Ok(()) } {
+                Ok(()) => return self.remove_abandoned().await,
+                Err(Stop::Blocked(_)) if may_repeat => self.abandon()?,
+                Err(Stop::Fail(failure)) => return Err(failure),
+                Err(Stop::Discard(failure) | Stop::Blocked(failure)) => {
+                    self.discard().await?;
+                    return Err(failure);
+                }
+            }
+        }
+    }
+
+    async fn create_seed(&mut self, declared: &Declared) -> Result<(), Failure> {
+        self.steps.waits("preparing", "an image is built only once, and takes minutes");
+        self.file.prepare().await?;
+        let seed =
+            seed::create(&self.file, declared, &self.account, &mut self.record, self.until, &mut self.steps)
+                .await?;
+        if self.restore.is_some() {
+            restore_steps::check_is_own_seed(&self.account, &self.record, &seed).await?;
+        }
+        self.record.seed = seed;
+        self.record.enter(&self.file.name, Phase::Seeded)?;
+        self.steps.done(&format!("created the first machine, instance {}", self.record.seed));
+        Ok(())
+    }
+
+    /// Begins another attempt beside this one. Two attempts share no resource.
+    fn abandon(&mut self) -> Result<(), Failure> {
+        self.steps
+            .done("a download site blocks the first machine's address; starting again with another machine");
+        let mut abandoned = std::mem::take(&mut self.record.abandoned);
+        abandoned.push(self.record.id.clone());
+        self.record = Record { abandoned, ..Record::default() };
+        self.record.enter(&self.file.name, Phase::Absent)?;
+        home::remove_directory(&seed::data_directory(&self.file.name)?)
+    }
+
+    async fn remove_abandoned(&mut self) -> Result<(), Failure> {
+        if self.record.abandoned.is_empty() {
+            return Ok(());
+        }
+        let is_abandoned = |it: &Asset| self.record.has_abandoned(it.owner()) && !it.holds_data;
+        teardown::destroy(&self.account, is_abandoned, self.until, &mut self.steps).await?;
+        self.record.abandoned.clear();
+        self.record.enter(&self.file.name, self.record.phase)
+    }
+
     async fn discard(&mut self) -> Result<(), Failure> {
         // The network and the surviving workers are not a restore's own.
         if self.record.restores.is_some() {
@@ -325,13 +376,14 @@ impl Creation {
             return teardown::destroy(&self.account, is_seed, self.until, &mut self.steps).await.map(drop);
         }
         self.record.enter(&self.file.name, Phase::Discarding)?;
-        let is_own = |it: &Asset| it.owner() == self.record.id && !it.holds_data;
+        let is_own = |it: &Asset| {
+            (it.owner() == self.record.id || self.record.has_abandoned(it.owner())) && !it.holds_data
+        };
         teardown::destroy(&self.account, is_own, self.until, &mut self.steps).await?;
         session::forget(&self.file.name, &mut self.record)
     }
 
-    /// Returns why this creation has to be discarded, if it has.
-    async fn boot_seed(&mut self) -> Result<Option<Failure>, Failure> {
+    async fn boot_seed(&mut self) -> Result<(), Stop> {
         let Self { file, account, record, restore, until, steps } = self;
         let start = async {
             let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
@@ -364,14 +416,11 @@ impl Creation {
             }
             Ok(())
         };
-        let mut seed = match tokio::try_join!(start, check) {
-            Ok((seed, ())) => seed,
-            Err(Stop::Discard(failure)) => return Ok(Some(failure)),
-            Err(Stop::Fail(failure)) => return Err(failure),
-        };
+        let (mut seed, ()) = tokio::try_join!(start, check)?;
         if let Some(restore) = restore {
             if record.phase == Phase::Seeded && !restore.old.is_empty() {
-                seed.await_installation(*until, steps).await?;
+                let installed = seed.await_installation(*until, steps).await;
+                Stop::after_boot(&seed, installed).await?;
                 restore.fence(file, account, record, *until, steps).await?;
             }
             let machines = account.machines().await?;
@@ -383,7 +432,8 @@ impl Creation {
         }
         record.enter(&file.name, Phase::HandingOver)?;
         seed.hand_over(steps).await?;
-        seed.follow(*until, steps).await.map(|()| None)
+        let booted = seed.follow(*until, steps).await;
+        Stop::after_boot(&seed, booted).await
     }
 
     fn next_steps(&self) -> String {
@@ -408,7 +458,7 @@ impl Creation {
 
     /// Adds what exists, and how to continue.
     async fn explain(&self, failure: Failure) -> Failure {
-        if self.record.phase == Phase::Absent {
+        if self.record.phase == Phase::Absent && self.record.abandoned.is_empty() {
             return failure;
         }
         let exists = match tokio::time::timeout(SUMMARY_TIMEOUT, self.account.list()).await {

@@ -1,6 +1,7 @@
 //! `infrakit cluster delete`. The managers cannot finish their own deletion, so the command stops them and works from the provider's listings.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use clap::Args;
@@ -84,12 +85,14 @@ async fn delete(
     session::check_account(file, &record, &tagged).await?;
     // The name may belong to the winner of a concurrent creation, or the credentials to another account.
     let known = record.id.clone();
-    let is_at_risk = |it: &Asset| it.owner() != known && (args.delete_data || !it.holds_data);
+    let own = BTreeSet::from_iter(record.abandoned.iter().chain([&known]).cloned());
+    let is_at_risk = |it: &Asset| !own.contains(it.owner()) && (args.delete_data || !it.holds_data);
     let has_namesake = !known.is_empty() && tagged.iter().any(is_at_risk);
-    account.owners = tagged.iter().map(|it| it.owner().to_owned()).chain([known.clone()]).collect();
+    account.owners = tagged.iter().map(|it| it.owner().to_owned()).chain(own.clone()).collect();
     // A cluster of this name that appears later is not what the operator has confirmed.
     let is_meant = |it: &Asset| {
-        it.owner() == known || !has_namesake && (it.owner().is_empty() || account.owners.contains(it.owner()))
+        own.contains(it.owner())
+            || !has_namesake && (it.owner().is_empty() || account.owners.contains(it.owner()))
     };
     let (mut assets, mut namesake): (Vec<_>, Vec<_>) = account.list().await?.into_iter().partition(is_meant);
     let control_plane = account.control_plane_in(&assets);

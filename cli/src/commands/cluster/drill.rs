@@ -151,7 +151,7 @@ async fn check(file: &mut ClusterFile, global: &Global) -> Result<(Account, Stri
         account,
         format!(
             "{}\n\nEach pool has one more machine during a rollout.\nSteps: {steps}, delete.",
-            checks::plan(file, &declared).trim_end()
+            checks::plan(file, &declared).await.trim_end()
         ),
     ))
 }

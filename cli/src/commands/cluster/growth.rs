@@ -7,6 +7,7 @@ use api::{Client, Code, proto as pb};
 use diagnosis::reads;
 use template::shell_quote;
 
+use super::refusals::Refusals;
 use crate::commands::bootstrap::Growth;
 use crate::commands::cluster_access::ssh::Remote;
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -20,15 +21,26 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn follow(
     client: &Client,
-    control_plane: &str,
+    file: &ClusterFile,
     until: Instant,
     steps: &mut Steps,
 ) -> Result<(), Failure> {
+    let control_plane = &file.control_plane();
+    let mut refusals = Refusals::default();
     let (mut shown, mut growth) = (BTreeMap::new(), Growth::default());
     while Instant::now() < until {
         match read(client, control_plane).await {
             Ok((now, groups)) => {
                 groups.iter().try_for_each(|it| show(it, &mut shown, steps))?;
+                for group in &groups {
+                    refusals.check_group(file, group).await.map_err(|it| {
+                        let remedy = format!(
+                            "{}; the cluster runs, so apply a change with `infrakit apply {}`",
+                            it.remedy, file.path
+                        );
+                        it.remedy(remedy)
+                    })?;
+                }
                 growth = now;
                 // The file of a restore may ask for a rollout that only a user's consent can finish.
                 if !growth.is_whole
@@ -76,6 +88,12 @@ pub(super) async fn run_test_workload(
     steps: &mut Steps,
 ) -> Result<(), Failure> {
     steps.waits("running a test workload", "");
+    steps.done(&test_network(file, manager).await?);
+    Ok(())
+}
+
+/// Returns what the test workload has reached.
+pub(super) async fn test_network(file: &ClusterFile, manager: &Remote) -> Result<String, Failure> {
     let script = if file.cluster.is_kubernetes() {
         include_str!("test_kubernetes.sh")
     } else {
@@ -83,14 +101,8 @@ pub(super) async fn run_test_workload(
     };
     let image = shell_quote(file.cluster.test_image.as_deref().unwrap_or(TEST_IMAGE));
     let result = manager.run(&format!("image={image}\n{script}")).await;
-    steps.done(
-        result
-            .map_err(|it| Failure::new("the test workload failed").cause(it.cause))?
-            .lines()
-            .last()
-            .unwrap_or_default(),
-    );
-    Ok(())
+    let output = result.map_err(|it| Failure::new("the test workload failed").cause(it.cause))?;
+    Ok(output.lines().last().unwrap_or_default().to_owned())
 }
 
 pub(super) async fn read(

@@ -1,13 +1,13 @@
 //! Moves the state of the stopped temporary manager to the seed, over SSH. The seed restores it like a backup in its last boot step.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use api::JoinToken;
 use blueprint::MANAGER_PORT;
 use data_encoding::{BASE64, HEXLOWER};
 use manager::recovery::Survivor;
+use model::boot::ADDRESS_CHECK;
 use model::{Description, GroupId, InstanceId, InstanceRef};
 use serde_json::json;
 use spi::Location;
@@ -16,8 +16,8 @@ use tokio::time::sleep;
 
 use super::account::{Account, Asset, POLL_INTERVAL};
 use super::local_backup::LocalBackup;
-use super::repair;
 use super::seed::data_directory;
+use super::{program, repair};
 use crate::commands::boot::{HANDED_OVER, STATE_DIR};
 use crate::commands::cluster_access::home::cannot_use;
 use crate::commands::cluster_access::ssh::Remote;
@@ -34,22 +34,14 @@ const SSH_START_TIME: Duration = Duration::from_secs(45);
 /// By then, a firewall is a likelier cause than a slow boot.
 const HINT_DELAY: Duration = Duration::from_secs(90);
 
-pub(super) fn program(architecture: Architecture) -> Result<PathBuf, Failure> {
-    let name = architecture.as_str();
-    manager::find_program(architecture).map_err(|_| {
-        Failure::new(format!("the cluster has {name} machines, and this machine has no `infrakit` for {name}"))
-            .remedy(format!("save the {name} build of `infrakit` as infrakit-{name} in a directory, and set INFRAKIT_PROGRAMS_DIR to that directory"))
-    })
-}
-
 pub(super) fn read_program(architecture: Architecture) -> Result<Vec<u8>, Failure> {
-    let path = program(architecture)?;
+    let path = program::find(architecture)?;
     std::fs::read(&path).map_err(cannot_use(&path))
 }
 
 /// Gives a manager the programs that this machine has for other architectures than the manager's own.
 pub(super) async fn upload_other_programs(remote: &Remote, own: Architecture) -> Result<(), Failure> {
-    for other in Architecture::ALL.iter().filter(|it| **it != own && program(**it).is_ok()) {
+    for other in Architecture::ALL.iter().filter(|it| **it != own && program::find(**it).is_ok()) {
         remote
             .upload(read_program(*other)?, &format!("/usr/lib/infrakit/programs/infrakit-{}", other.as_str()))
             .await?;
@@ -215,7 +207,7 @@ impl<'a> Seed<'a> {
             .await?;
         self.remote
             .upload(
-                repair::restore_script(self.file, machines).into_bytes(),
+                repair::restore_script(self.file, machines, &backup.managers.state).into_bytes(),
                 &format!("{STATE_DIR}/step-restore"),
             )
             .await
@@ -288,6 +280,16 @@ impl<'a> Seed<'a> {
             (HANDED_OVER, Vec::new()),
         ];
         Ok(write_commands(files))
+    }
+
+    /// Whether the seed's boot has failed because a download site blocks its address. If so, no manager will ever run on it.
+    pub(super) async fn is_blocked(&self) -> bool {
+        let has_failed_check =
+            |it: Probe| it.has("failed") && it.get("step").trim_matches('`') == ADDRESS_CHECK;
+        // A host keeps its address, so its boot is retried instead.
+        !self.file.blueprint.features().hosts
+            && call(&self.remote, "probe").await.map(Probe).is_ok_and(has_failed_check)
+            && revoke(self.file, &self.machine).await.unwrap_or(false)
     }
 
     /// Shows the seed's boot steps until the last has ended.

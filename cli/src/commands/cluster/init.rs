@@ -5,21 +5,25 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use blueprint::Features;
+use blueprint::{Blueprint, Features};
 use clap::{Args, ValueEnum};
 use model::objects::cluster::check_name;
+use model::versions::VERSIONS;
 use serde_json::{Value, json};
+use spi::Setup;
 use spi::http::{self, Trust};
 
 use crate::commands::changes::Declared;
+use crate::commands::cluster_spec::offers::Offers;
 use crate::commands::cluster_spec::providers::{GENERIC, blueprint_of};
+use crate::commands::cluster_spec::settings::options_in_environment;
 use crate::commands::init::{check_target, example_properties, write_target};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::report::Failure;
 
-/// The latest release whose checksums the flavor has.
-const KUBERNETES_VERSION: &str = "1.34.3";
+/// So many of the cheapest types in stock precede the usual ones, which rarely sell out.
+const CHEAP_TYPES: usize = 2;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
@@ -73,7 +77,8 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
     };
     check_name(&name).map_err(invalid)?;
     check_target(&args.file, args.force)?;
-    let has = blueprint_of(&args.provider).map_err(Failure::usage)?.features();
+    let blueprint = blueprint_of(&args.provider).map_err(Failure::usage)?;
+    let has = blueprint.features();
     if has.firewall && args.from.is_empty() {
         args.from.push(format!("{}/32", own_address(&args.address_service).await?));
     } else if !has.firewall && !args.from.is_empty() {
@@ -85,7 +90,7 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
     if args.backups.is_none() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
         offer_bucket(&mut args);
     }
-    let text = text(&name, &args, has);
+    let text = text(&name, &args, has, &types_in_stock(&args.provider, blueprint).await);
     Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], &Reading::default())?;
     write_target(
         &args.file,
@@ -93,6 +98,22 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
         &format!("review it, and run `infrakit cluster create {}`", args.file.display()),
         global,
     )
+}
+
+/// The cheapest suitable types, if there is a credential to ask the provider with.
+async fn types_in_stock(plugin: &str, blueprint: &dyn Blueprint) -> Vec<String> {
+    let setup =
+        Setup { name: plugin.to_owned(), directory: PathBuf::new(), options: options_in_environment(plugin) };
+    if !setup.options.contains_key("token") {
+        return Vec::new();
+    }
+    let (_, example) = example_properties(plugin);
+    let location = blueprint.features().location.or(example["region"].as_str()).unwrap_or_default();
+    let offers = Offers::fetch(blueprint, location, &setup).await.unwrap_or_else(|why| {
+        crate::report::warn(&format!("cannot ask `{plugin}` which types are in stock: {why}"));
+        Offers(Vec::new())
+    });
+    offers.suitable("amd64").into_iter().take(CHEAP_TYPES).map(|it| it.name.clone()).collect()
 }
 
 /// `None` for an empty answer.
@@ -152,10 +173,10 @@ fn key_path(given: Option<&PathBuf>) -> String {
     path.strip_prefix(&home).map_or_else(|_| path.display().to_string(), |it| format!("~/{}", it.display()))
 }
 
-fn text(name: &str, args: &InitArgs, has: Features) -> String {
+fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> String {
     let plugin = &args.provider;
     let orchestrator = match args.flavor {
-        Flavor::Kubernetes => format!("Kubernetes: {{Version: {KUBERNETES_VERSION}}}"),
+        Flavor::Kubernetes => format!("Kubernetes: {{Version: \"{}\"}}", VERSIONS.newest().name),
         Flavor::Swarm => "Swarm: {}".to_owned(),
     };
     let field =
@@ -175,7 +196,7 @@ fn text(name: &str, args: &InitArgs, has: Features) -> String {
         let (options, mut properties) = example_properties(plugin);
         // These starters have machines that kubeadm refuses.
         let larger = match plugin.as_str() {
-            "digitalocean" => json!({"size": "s-2vcpu-4gb"}),
+            "digitalocean" => json!({"size": in_stock.first().map_or("s-2vcpu-4gb", String::as_str)}),
             "ionos" => json!({"Cores": 2}),
             "sakuracloud" => json!({"Core": 2, "Memory": 4}),
             _ => Value::Null,
@@ -190,7 +211,10 @@ fn text(name: &str, args: &InitArgs, has: Features) -> String {
         format!("\n    Plugin: {plugin}{options}\n    {hint}\n    Properties: {properties}")
     };
     let from = format!("[{}]", Vec::from_iter(args.from.iter().map(|it| scalar(it))).join(", "));
-    let (from, machine) = (field("From", has.firewall.then_some(&from)), field("Type", has.machine_type));
+    let from = field("From", has.firewall.then_some(&from));
+    let usual = has.machine_types.iter().copied().filter(|it| !in_stock.iter().any(|cheap| cheap == it));
+    let types = Vec::from_iter(in_stock.iter().map(String::as_str).chain(usual).map(scalar)).join(", ");
+    let machine = field("Type", (!has.machine_types.is_empty()).then_some(&format!("[{types}]")));
     let (name, key) = (scalar(name), scalar(&key_path(args.ssh_key.as_ref())));
     let backups = backups_line(args);
     format!(

@@ -127,7 +127,7 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
         session.order(&slot.instance, Order::Preserve).await?;
     }
     let mut steps = Steps::new();
-    growth::follow(&session.client, &file.control_plane(), Instant::now() + time, &mut steps).await?;
+    growth::follow(&session.client, &file, Instant::now() + time, &mut steps).await?;
     let commands = session.save_all(&file, &mut record).await?;
     growth::run_test_workload(&file, &session.remote, &mut steps).await?;
     drop(steps);

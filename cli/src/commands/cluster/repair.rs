@@ -2,7 +2,7 @@
 
 use blueprint::{CLUSTER_TAG, Orchestrator, group_name};
 use futures_util::{StreamExt, stream};
-use model::{Description, tags};
+use model::{Description, State, tags};
 use spi::Location;
 use template::shell_quote;
 
@@ -12,6 +12,7 @@ use crate::commands::cluster_spec::file::ClusterFile;
 use crate::report::{self, Failure};
 
 const NODE_TAG: &str = "infrakit.kubernetes.node";
+const LINK_TAG: &str = "infrakit_link";
 /// sshd refuses more than ten concurrent logins.
 pub(super) const MAX_CONCURRENT_LOGINS: usize = 8;
 
@@ -57,13 +58,18 @@ pub(super) async fn try_snapshot(
 }
 
 /// The script that the flavor runs on the seed. `machines` are those that the restored cluster has.
-pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset]) -> String {
-    let nodes = Vec::from_iter(machines.iter().map(|it| it.tag(NODE_TAG))).join(" ");
+pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset], backup: &State) -> String {
+    let tag = if file.cluster.is_kubernetes() { NODE_TAG } else { LINK_TAG };
+    let nodes = Vec::from_iter(machines.iter().map(|it| it.tag(tag))).join(" ");
+    let groups = groups(file);
+    // A host may only be unreachable, and the machines of other groups are not listed.
+    let is_complete = !file.blueprint.features().hosts
+        && backup.groups.keys().all(|id| groups.iter().any(|it| it == id.as_str()));
     script(
         file,
         &format!(
-            "groups={} existing={}\nrestore \"$@\"",
-            shell_quote(&groups(file).join(",")),
+            "groups={} existing={} is_complete={is_complete}\nrestore \"$@\"",
+            shell_quote(&groups.join(",")),
             shell_quote(&nodes)
         ),
     )

@@ -12,6 +12,7 @@ use diagnosis::reads;
 use tokio::time::sleep;
 
 use super::account::Account;
+use super::refusals::Refusals;
 use super::session::free_ports;
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::home::{self, Phase, Record};
@@ -23,8 +24,6 @@ use crate::report::{self, Failure};
 
 pub(super) const MANAGER_NAME: &str = "temporary";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A provider may not know its own new resources for a while.
-const REJECTION_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) fn data_directory(name: &str) -> Result<PathBuf, Failure> {
     Ok(home::directory(name)?.join("manager"))
@@ -48,7 +47,9 @@ pub(super) async fn create(
     // The manager's socket is in its data directory, and the path of a socket must be short.
     let (data, link) = (data_directory(&file.name)?, account.plugins_dir.with_file_name("data"));
     home::create_directory(&data)?;
-    std::os::unix::fs::symlink(&data, &link).map_err(home::cannot_use(&link))?;
+    if !link.is_symlink() {
+        std::os::unix::fs::symlink(&data, &link).map_err(home::cannot_use(&link))?;
+    }
     let address = format!("127.0.0.1:{}", free_ports()?[0]);
     let mut words =
         Vec::from(["--name", MANAGER_NAME, "--no-tools-socket", "--listen", &address].map(OsStr::new));
@@ -94,13 +95,17 @@ async fn wait_for_seed(
     until: Instant,
     steps: &mut Steps,
 ) -> Result<String, Failure> {
-    let (mut has_resources, mut rejected_since) = (false, None::<Instant>);
+    let mut has_resources = false;
+    let mut refusals = Refusals::default();
     loop {
         let (mut resources, group) =
             (reads::objects(client, "resource").await?, reads::group(client, &file.control_plane()).await?);
         resources.retain(|it| it.name.strip_prefix("resource/") == Some(&file.name));
         let (step, why) = match resources.iter().find(|it| it.state != "Converged") {
-            Some(open) => ("creating the resources", open.summary.as_str()),
+            Some(open) => {
+                refusals.check_resources(open)?;
+                ("creating the resources", open.summary.as_str())
+            }
             None => {
                 if !std::mem::replace(&mut has_resources, true) && !resources.is_empty() {
                     steps.done("created the resources");
@@ -108,6 +113,7 @@ async fn wait_for_seed(
                 if let Some(seed) = group.slots.iter().find(|it| !it.instance.is_empty()) {
                     return Ok(seed.instance.clone());
                 }
+                refusals.check_group(file, &group).await?;
                 // The other members only wait for the seed. In a restore, the preserved machines still run the old control plane.
                 let waits = group.waits.iter().filter(|it| !group.preserved.contains(&it.subject));
                 let mut waits = waits.map(|it| it.message.as_str());
@@ -117,17 +123,13 @@ async fn wait_for_seed(
                 )
             }
         };
-        rejected_since =
-            why.contains("rejects the spec").then(|| rejected_since.unwrap_or_else(Instant::now));
-        if rejected_since.is_some_and(|it| it.elapsed() > REJECTION_TIMEOUT) {
-            return Err(Failure::new(format!("{step} failed")).cause(why).exit(report::INVALID_FILE));
-        }
         if Instant::now() > until {
             return Err(Failure::new(format!("timed out {step}")).cause(why).exit(report::DEADLINE));
         }
         // Every group begins like this, and it would read like an error.
-        let is_normal =
-            why.contains("is not validated yet") && rejected_since.is_none() && !why.contains("unavailable");
+        let is_normal = why.contains("is not validated yet")
+            && !why.contains("rejects the spec")
+            && !why.contains("unavailable");
         steps.explains(step, if is_normal { "" } else { why });
         sleep(POLL_INTERVAL).await;
     }

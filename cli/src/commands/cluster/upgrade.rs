@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api::{Client, proto as pb};
 use clap::Args;
 use data_encoding::HEXLOWER;
+use kit::boot::WRITE_FILE;
 use sha2::{Digest, Sha256};
 use spi::boot::Architecture;
 
@@ -127,7 +128,8 @@ async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn call(file: &ClusterFile, remote: &Remote, function: &str) -> Result<String, Failure> {
-    let commands = format!("put_units() {{\n{}}}\n{}{function}", put_units(), include_str!("upgrade.sh"));
+    let commands =
+        format!("put_units() {{\n{}}}\n{WRITE_FILE}{}{function}", put_units(), include_str!("upgrade.sh"));
     remote.run(&repair::script(file, &commands)).await
 }
 

@@ -1,6 +1,6 @@
 # shellcheck shell=sh # It follows repair/common.sh. upgrade.rs defines put_units.
 program=/usr/bin/infrakit units='infrakit-plugins infrakit'
-put() { printf %s "$2" | install -m "$3" /dev/stdin "$1"; }
+put() { printf %s "$2" | write_file "$1" "$3"; }
 # An upgrade whose command was interrupted may still be running.
 exec 9>/run/infrakit-repair.lock
 flock 9

@@ -43,6 +43,9 @@ pub(crate) struct Record {
     /// The file's properties when the creation began.
     pub(crate) properties: Value,
     pub(crate) seed: String,
+    /// The IDs of earlier attempts whose seed had a blocked address. Their machines stay until another seed has booted, so that the
+    /// provider does not give it one of their addresses.
+    pub(crate) abandoned: Vec<String>,
     /// The backup of an unfinished restore.
     pub(crate) restores: Option<String>,
     /// The lineage of that restore's temporary manager, which is part of its seed's token.
@@ -159,6 +162,10 @@ impl Record {
                 cannot_use(&path)(it.into()).remedy("remove the file, and run `infrakit cluster login`")
             }),
         }
+    }
+
+    pub(crate) fn has_abandoned(&self, owner: &str) -> bool {
+        self.abandoned.iter().any(|it| it == owner)
     }
 
     /// Stores the record with this phase.

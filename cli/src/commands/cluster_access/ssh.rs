@@ -214,7 +214,7 @@ impl Remote {
     }
 
     pub(crate) async fn upload_stream(&self, size: u64, input: Input<'_>, path: &str) -> Result<(), Failure> {
-        let script = r#"trap "rm -f $0.$$" EXIT; install -Dm 755 /dev/stdin $0.$$; [ $(wc -c <$0.$$) = $1 ]; sync $0.$$; mv $0.$$ $0"#;
+        let script = r#"trap "rm -f $0.$$" EXIT; umask 022; mkdir -p ${0%/*}; cat >$0.$$; chmod 755 $0.$$; [ $(wc -c <$0.$$) = $1 ]; sync $0.$$; mv $0.$$ $0"#;
         self.pipe(&format!("sh -ec {} {path} {size}", shell_quote(script)), input).await.map(drop)
     }
 

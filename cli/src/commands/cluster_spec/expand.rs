@@ -10,10 +10,11 @@ use model::Problem;
 use model::draft::{self, Yaml};
 use model::objects::cluster::PoolSize;
 use model::objects::reference;
+use model::versions::VERSIONS;
 use serde_json::{Map, Value, json};
 
 use super::file::ClusterFile;
-use super::settings::{VARIABLES, variable};
+use super::settings::VARIABLES;
 use crate::origin::RENDERED_SUFFIX;
 use crate::report::{self, Failure};
 
@@ -60,9 +61,13 @@ pub(crate) fn temporary_directory() -> Result<tempfile::TempDir, Failure> {
 impl ClusterFile {
     /// Adds what `Resolved` lacks.
     pub(crate) async fn resolve(&mut self) -> Result<(), Failure> {
+        let is_new = !self.cluster.resolved.contains_key(LAYOUT_KEY);
+        if is_new {
+            self.check_file_variables()?;
+        }
         let key = self.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| self.public_key(), Ok)?;
         let set = Vec::from_iter(
-            self.plugin.variables.iter().map(String::as_str).filter(|it| variable(it).is_some()),
+            self.plugin.variables.iter().map(String::as_str).filter(|it| self.variable(it).is_some()),
         );
         let runs_pods = self
             .cluster
@@ -86,6 +91,7 @@ impl ClusterFile {
             .remedy("upgrade `infrakit` on this machine; nothing was changed")
             .exit(report::CONFLICT));
         }
+        self.resolve_release(is_new).await?;
         let directory = temporary_directory()?;
         let setup = self.local_setup(directory.path())?;
         let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;
@@ -152,6 +158,8 @@ impl ClusterFile {
                 "Access.From has no public IPv4 range, so you will probably not reach the cluster".to_owned(),
             );
         }
+        let today = jiff::Timestamp::now().strftime("%F").to_string();
+        layout.warnings.extend(self.release().and_then(|it| VERSIONS.support_warning(it, &today)));
         let texts = documents
             .iter()
             .chain(&layout.objects)
@@ -251,11 +259,12 @@ impl ClusterFile {
         let labels = Some(&pool.labels).filter(|it| !it.is_empty());
         let range = |it: &dyn ToString| is_control_plane.then(|| it.to_string());
         let (plugin, own) = match &cluster.orchestrator {
-            Orchestrator::Kubernetes { version, pod_subnet, service_subnet, .. } => {
+            Orchestrator::Kubernetes { pod_subnet, service_subnet, .. } => {
                 let runs_pods = is_control_plane && cluster.resolved[RUNS_PODS] == "true";
                 let own = json!({
                     "KubeClusterID": self.name,
-                    "Version": version,
+                    "Version": self.release(),
+                    "Install": self.pinned_install(pool),
                     "PodSubnet": range(pod_subnet),
                     "ServiceSubnet": range(service_subnet),
                     "Labels": labels,

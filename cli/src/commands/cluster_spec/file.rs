@@ -193,8 +193,14 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
         "remove it",
     );
     for pool in cluster.pools() {
-        check(&pool.path("Type"), pool.machine_type.is_some(), false, has.machine_type, RAW);
-        check(&pool.path("Image"), pool.image.is_some(), has.image, None, RAW);
+        check(
+            &pool.path("Type"),
+            pool.machine_type.is_some(),
+            false,
+            has.machine_types.first().copied(),
+            RAW,
+        );
+        check(&pool.path("Image"), pool.image.is_some(), has.image.is_some(), None, RAW);
         check(&pool.path("Spot"), pool.is_spot, has.spot, None, RAW);
     }
     if let Some(kind) = builtin::kind(plugin) {

@@ -1,14 +1,12 @@
 //! Which blueprint serves a plugin.
 
-use blueprint::{Blueprint, Cluster, Features, Layout, Machines, PluginSettings};
-use serde_json::json;
-use spi::Error;
+use blueprint::{Blueprint, Cluster, Features, Layout, PluginSettings};
+use spi::{Error, KindOption};
 
 /// Built-in plugins that boot a stock image with user data, and need no state on a manager's disk.
-pub(crate) const GENERIC: [&str; 12] = [
+pub(crate) const GENERIC: [&str; 11] = [
     "aliyun",
     "azure",
-    "digitalocean",
     "google",
     "ibmcloud",
     "incus",
@@ -44,6 +42,12 @@ pub(crate) fn blueprint_of(plugin: &str) -> Result<&'static dyn Blueprint, &'sta
     }
 }
 
+/// The environment variables of an option, in order of precedence. The managers get its value under the first name.
+pub(super) fn variables_of(kind: &str, option: &KindOption) -> impl Iterator<Item = &'static str> {
+    let aliases = builtin::aliases(kind).iter().find(|(key, _)| *key == option.key);
+    option.variable.into_iter().chain(aliases.into_iter().flat_map(|(_, names)| names.iter().copied()))
+}
+
 /// Machines in an existing network, with the properties from the file.
 struct Generic;
 
@@ -55,21 +59,15 @@ impl Blueprint for Generic {
     fn plugin(&self, _: &str, cluster: &Cluster) -> Result<PluginSettings, Error> {
         let plugin = &cluster.provider.plugin;
         let options = builtin::kind(plugin.lookup()).into_iter().flat_map(|it| it.options);
+        let variables = options.filter_map(|it| variables_of(plugin.lookup(), it).next()).map(str::to_owned);
         Ok(PluginSettings {
             types: vec![plugin.to_string()],
-            variables: options.filter_map(|it| it.variable).map(str::to_owned).collect(),
+            variables: variables.chain(builtin::credential_variables(plugin.lookup())).collect(),
             ..PluginSettings::default()
         })
     }
 
     fn layout(&self, _: &str, cluster: &Cluster) -> Result<Layout, Error> {
-        let machines = Machines { properties: json!({}), ..Machines::default() };
-        let warning =
-            "no firewall is created: make sure that only ports 22, 6443 and 7701 are reachable from outside";
-        Ok(Layout {
-            machines: cluster.pools().map(|it| (it.name.clone(), machines.clone())).collect(),
-            warnings: vec![warning.to_owned()],
-            ..Layout::default()
-        })
+        Ok(Layout::in_existing_network(cluster))
     }
 }

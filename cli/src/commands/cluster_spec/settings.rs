@@ -6,9 +6,10 @@ use std::path::Path;
 use api::{Client, proto as pb};
 use blueprint::CLUSTER_TAG;
 use serde_json::{Value, json};
-use spi::Setup;
+use spi::{KindOption, Setup};
 
 use super::file::ClusterFile;
+use super::providers::variables_of;
 use crate::commands::boot::manager::{FILES_DIR, update_script};
 use crate::commands::cluster_access::members;
 use crate::commands::request_id;
@@ -20,8 +21,18 @@ type Texts = BTreeMap<String, String>;
 /// The key in `Resolved` of the plugin's variables that were set at the creation.
 pub(super) const VARIABLES: &str = "Variables";
 
-pub(super) fn variable(name: &str) -> Option<String> {
+fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|it| !it.is_empty())
+}
+
+fn options_of(kind: &str) -> impl Iterator<Item = &'static KindOption> {
+    builtin::kind(kind).into_iter().flat_map(|it| it.options)
+}
+
+/// The options that a built-in plugin takes from this process's environment.
+pub(crate) fn options_in_environment(kind: &str) -> Texts {
+    let value = |it: &KindOption| variables_of(kind, it).find_map(variable);
+    options_of(kind).filter_map(|it| Some((it.key.to_owned(), value(it)?))).collect()
 }
 
 fn secret_name(kind: &str, name: &str) -> String {
@@ -47,9 +58,7 @@ impl ClusterFile {
 
     /// For the plugin on this machine. Generated files are written below `directory`.
     pub(crate) fn local_setup(&self, directory: &Path) -> Result<Setup, Failure> {
-        let known = builtin::kind(self.kind()).into_iter().flat_map(|it| it.options);
-        let mut options =
-            Texts::from_iter(known.filter_map(|it| Some((it.key.to_owned(), variable(it.variable?)?))));
+        let mut options = options_in_environment(self.kind());
         options.extend(self.common_options());
         for (key, text) in &self.plugin.files {
             let path = directory.join("files").join(key);
@@ -59,6 +68,27 @@ impl ClusterFile {
         let files = self.cluster.provider.files.iter();
         options.extend(files.map(|(key, path)| (key.clone(), self.local_path(path).display().to_string())));
         Ok(Setup { name: self.kind().to_owned(), directory: directory.join("plugins"), options })
+    }
+
+    /// The value that the plugin on this machine uses for a variable, which may be set under another of its option's names.
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
+        match options_of(self.kind()).find(|it| variables_of(self.kind(), it).next() == Some(name)) {
+            Some(option) => variables_of(self.kind(), option).find_map(variable),
+            None => variable(name),
+        }
+    }
+
+    /// Refuses a variable with the path of a file, because the managers would get only that path.
+    pub(super) fn check_file_variables(&self) -> Result<(), Failure> {
+        let provider = &self.cluster.provider;
+        let is_declared = |key: &str| provider.files.contains_key(key) || provider.options.contains_key(key);
+        let is_file = |key: &str| key.ends_with("-file") || key == "credentials";
+        match options_in_environment(self.kind()).into_iter().find(|(key, _)| is_file(key) && !is_declared(key)) {
+            Some((key, path)) => Err(self
+                .invalid(format!("Provider.Files: the plugin's option `{key}` comes from your environment, and the managers lack that file"))
+                .remedy(format!("write `Files: {{{key}: {}}}`, or unset the variable; nothing was changed", json!(path)))),
+            None => Ok(()),
+        }
     }
 
     fn variable_names(&self) -> impl Iterator<Item = &str> {
@@ -88,7 +118,7 @@ impl ClusterFile {
                 Failure::usage(format!("the managers need the environment variable {name}"))
                     .remedy("export it in this shell, and run the command again; nothing was changed")
             };
-            all.variables.insert(name.to_owned(), variable(name).ok_or_else(unset)?);
+            all.variables.insert(name.to_owned(), self.variable(name).ok_or_else(unset)?);
         }
         for (key, path) in &self.cluster.provider.files {
             let wrong = |why: String| self.invalid(format!("Provider.Files.{key}: {path}: {why}"));

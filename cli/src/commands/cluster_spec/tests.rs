@@ -133,3 +133,21 @@ async fn stopped_machines_are_started_only_if_the_plugin_can() {
         assert!(draft.specs.iter().all(|it| api::spec(it, model::Revision(0)).start_stopped == expected));
     }
 }
+
+#[tokio::test]
+async fn a_cluster_of_an_earlier_release_gets_pins_only_with_a_new_version_and_can_return() {
+    let read = |text: &str| {
+        ClusterFile::new("f", &draft::read("f", text.as_bytes(), Yaml::Unsaid).unwrap().objects[0]).unwrap()
+    };
+    let mut stored = read(&format!("{FILE}options: {{Resolved: {{Layout: '1'}}}}"));
+    for (version, is_pinned) in
+        [("1.34.3", false), ("1.35.8", true), ("1.34.3", false), ("v1.34.3", false), ("1.35.8", true)]
+    {
+        let mut file = read(&FILE.replace("1.34.3", version));
+        super::update::inherit(&mut file, &stored).unwrap();
+        file.resolve().await.unwrap();
+        let text = String::from_utf8(file.expand().unwrap().text.1).unwrap();
+        assert_eq!(text.contains("Runtime:"), is_pinned, "{version}");
+        stored = file;
+    }
+}

@@ -55,6 +55,7 @@ fn requirements(file: &ClusterFile, old: &Cluster) -> Result<BTreeSet<Requiremen
 /// Gives the file the values that were resolved for the stored cluster, and checks that it can follow that cluster.
 pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
     file.cluster.resolved = old.cluster.resolved.clone();
+    super::release::note_change(&old.cluster, &mut file.cluster);
     requirements(file, &old.cluster).map(drop)
 }
 

@@ -3,6 +3,6 @@
     Plugin: hetzner
     Properties:
       image: IMAGE # from `hcloud image list`
-      server_type: cx23 # from `hcloud server-type list`
+      server_type: cpx22 # from `hcloud server-type list`
       # location: nbg1 # by default, Hetzner chooses one
       # ssh_keys: [my-key]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use model::objects::cluster::Backups;
+use model::versions::VERSIONS;
 use model::{Millis, State, Timestamp};
 
 use crate::cluster_backup::{LastBackup, Sighting, are_local, location};
@@ -49,6 +50,15 @@ pub(super) fn of_backups(spec: Option<&Backups>, state: &State, now: Timestamp) 
     missing.into_iter().chain(foreign).collect()
 }
 
+pub(super) fn of_version(kubernetes: &str, wall: Timestamp) -> Option<Warning> {
+    let today = jiff::Timestamp::from_millisecond(wall.0.try_into().ok()?).ok()?.strftime("%F").to_string();
+    Some(warning(
+        "VersionUnsupported",
+        VERSIONS.support_warning(kubernetes, &today)?,
+        "infrakit cluster versions",
+    ))
+}
+
 /// The cluster's time never goes back, so one leader whose clock was ahead moves it for good.
 pub(super) fn of_clock(now: Timestamp, wall: Timestamp) -> Option<Warning> {
     let skew = Duration::from_millis(now.0.abs_diff(wall.0));
@@ -72,6 +82,13 @@ pub(super) fn of_clock(now: Timestamp, wall: Timestamp) -> Option<Warning> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kubernetes_past_its_end_of_life_is_reported() {
+        let first_of_2027 = Timestamp(1_798_761_600_000);
+        assert_eq!(of_version("1.34.3", first_of_2027).unwrap().0, "VersionUnsupported");
+        assert_eq!(of_version("1.35", first_of_2027), None);
+    }
 
     #[test]
     fn a_cluster_time_that_has_left_the_wall_clock_is_reported() {

@@ -43,12 +43,17 @@ impl<W: World> Reconciler<W> {
                 }
                 self.on_outcome(id, outcome, &notes, group, now);
             }
-            Completion::Health(id, asked, Verdict { health, message, leads }) => {
+            Completion::Health(id, asked, verdict) => {
                 self.asking.remove(&id);
                 // It was asked by another template, or about another instance of this id.
                 if asked.zip(group.occupied(&id)).is_some_and(|(asked, it)| holder(it) != asked) {
                     return;
                 }
+                match verdict.impairment() {
+                    Some(what) => self.observed.impaired.insert(id.clone(), what.to_owned()),
+                    None => self.observed.impaired.remove(&id),
+                };
+                let Verdict { health, message, leads } = verdict;
                 if leads || self.observed.leading_member.as_ref() == Some(&id) {
                     self.observed.leading_member = (leads && health == Health::Healthy).then(|| id.clone());
                 }

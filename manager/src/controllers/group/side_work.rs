@@ -81,7 +81,7 @@ impl<W: World> Reconciler<W> {
                 && (description.tags.contains_key(model::tags::QUORUM) || known.template.makes_managers());
             let lacks_manager =
                 needs_log && known.template.makes_managers() && !self.observed.bounds.hosts.has(&instance);
-            let unfinished_boot = world.unfinished_boot(group, &instance);
+            let unfinished_boot = self.unfinished_boot(group, &instance, now);
             // A flavor may help a new voter to join during its check. The checks of hundreds of booting workers would only overload it.
             let needs_flavor =
                 unfinished_boot.is_none() || description.tags.contains_key(model::tags::QUORUM);

@@ -137,6 +137,7 @@ impl<W: World> Reconciler<W> {
             && !self.observed.unchecked.contains(instance)
             && verdict.leads == (self.observed.leading_member.as_ref() == Some(instance))
             && !self.observed.health.contains_key(instance)
+            && verdict.impairment() == self.observed.impaired.get(instance).map(String::as_str)
             && group
                 .occupied(instance)
                 .is_some_and(|it| it.is_ready() && it.template == group.target && !is_watched(group, it))

@@ -259,8 +259,7 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
     if let Some(wrong) = spec.updating.check_written(&spec.allocation).first().filter(|_| !size_may_differ) {
         return Err(api::refused_spec(spec.id.as_str(), wrong));
     }
-    let needs_downtime =
-        |it: &GroupState| it.stop_first && it.spec.template.instance != spec.template.instance;
+    let needs_downtime = |it: &GroupState| it.stop_first && !it.spec.template.has_instance_of(&spec.template);
     if spec.updating.forbids_downtime() && stored.is_some_and(needs_downtime) {
         return Err(Error::new(
             Code::Invalid,

@@ -70,7 +70,7 @@ fn pool(service: &Service, state: &State, spec: &NodePool, group: &GroupState) -
     pb::PoolOverview {
         name: spec.name.clone(),
         group: group.spec.id.to_string(),
-        machine_type: spec.machine_type.clone().unwrap_or_default(),
+        machine_type: Vec::from_iter(spec.types()).join(", "),
         min,
         max,
         unready: service.group_with(group, assessment.as_deref(), shown).slots,

@@ -13,6 +13,11 @@ impl<'a> Planner<'a> {
         if self.observed.bounds.level < 2 || !self.group.differs_by_flavor(template) {
             return Some(false);
         }
+        // A replica of 0.5.0 would ignore an update to other `FallbackTypes`.
+        let [old, new] = [template, self.group.target].map(|it| &self.group.template_of(it).template);
+        if self.observed.bounds.level < 5 && old.instance != new.instance {
+            return Some(false);
+        }
         self.observed.in_place.get(&(template, self.group.target)).copied()
     }
 

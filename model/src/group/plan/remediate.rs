@@ -59,7 +59,9 @@ impl<'a> Planner<'a> {
             if member.incoming || self.is_being_replaced(member.slot) || busy.contains(member.slot) {
                 continue;
             }
-            if let Some(remedy) = self.ordered(&member) {
+            if let Some(remedy) =
+                self.ordered(&member).or(self.is_blocked(&member).then_some(Remedy::Replace))
+            {
                 due.push((remedy, member));
             } else if let Some(at) = self.remedy_due_at(&member) {
                 if at > self.now {
@@ -114,6 +116,13 @@ impl<'a> Planner<'a> {
             Asked::Drain => Some(Remedy::Drain),
             Asked::Activate => Some(Remedy::Activate),
         }
+    }
+
+    /// Whether a download site blocks the new member's address. Its successor is created first, so that it gets another address.
+    fn is_blocked(&self, member: &RunningMember<'_>) -> bool {
+        member.health == Verdict::Booting
+            && self.observed.blocked.contains_key(member.instance)
+            && !self.mark_of(member).is_left_alone()
     }
 
     /// Whether restarting the member has failed more than once.
@@ -459,7 +468,8 @@ impl<'a> Planner<'a> {
         let incoming = self.running.iter().filter(|it| it.incoming && !going.contains(it.slot));
         for new in incoming.cloned().collect::<Vec<_>>() {
             let Some(old) = self.running_in(new.slot).find(|it| !it.incoming).cloned() else { continue };
-            if self.mark_of(&new).asked == Some(Asked::Abandoned) && !new.is_ready() {
+            if self.mark_of(&new).asked == Some(Asked::Abandoned) && !new.is_ready() || self.is_blocked(&new)
+            {
                 self.destroy(&new, Reason::Remediation);
                 continue;
             }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::group::spec::GroupSpec;
 use crate::objects::field::Field;
+use crate::problem::excerpt;
 use crate::tags::Tags;
 use crate::time::Millis;
 
@@ -12,6 +13,8 @@ pub const CONTROL_PLANE: &str = "control-plane";
 
 /// The names of a cluster and of a pool become parts of host names and of providers' names.
 const MAX_NAME: usize = 20;
+/// A failed creation tries each type, within one plugin call.
+const MAX_TYPES: usize = 5;
 const COMMON_KEYS: &[&str] = &[
     "Size",
     "Type",
@@ -31,7 +34,10 @@ const COMMON_KEYS: &[&str] = &[
 pub struct NodePool {
     pub name: String,
     pub size: PoolSize,
+    /// The first entry of `Type`.
     pub machine_type: Option<String>,
+    /// The other entries, in order of preference.
+    pub fallback_types: Vec<String>,
     /// Its own, or that of the provider.
     pub image: Option<String>,
     pub architecture: Option<&'static str>,
@@ -94,7 +100,25 @@ fn read_max_age(it: &Field<'_>) -> Option<Millis> {
     age
 }
 
+fn read_types(it: &Field<'_>) -> Vec<String> {
+    if !it.value.is_array() {
+        return Vec::from_iter(it.text());
+    }
+    let types = it.texts();
+    if types.len() > MAX_TYPES {
+        it.wrong(format!("the list has more than {MAX_TYPES} types"), "shorten it");
+    } else if let Some(twice) = (1..types.len()).find(|at| types[..*at].contains(&types[*at])) {
+        it.wrong(format!("the list has `{}` twice", excerpt(&types[twice])), "remove one of them");
+    }
+    types
+}
+
 impl NodePool {
+    /// The entries of `Type`, in order of preference.
+    pub fn types(&self) -> impl Iterator<Item = &str> {
+        self.machine_type.iter().chain(&self.fallback_types).map(String::as_str)
+    }
+
     pub fn is_control_plane(&self) -> bool {
         self.name == CONTROL_PLANE
     }
@@ -146,10 +170,12 @@ impl NodePool {
         if !taints.is_absent() && !cluster.get("Swarm").is_absent() {
             taints.wrong("Swarm has no taints", "use Labels, and placement constraints in your services");
         }
+        let mut types = read_types(&it.get("Type")).into_iter();
         Self {
             name: name.to_owned(),
             size,
-            machine_type: it.get("Type").text(),
+            machine_type: types.next(),
+            fallback_types: types.collect(),
             image: it.get("Image").or(cluster.get("Provider").get("Image")).text(),
             architecture: it.get("Architecture").choice(&["amd64", "arm64"]),
             labels: it.get("Labels").tags(),

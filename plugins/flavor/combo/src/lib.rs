@@ -207,16 +207,19 @@ impl Flavors for Combo {
 
     /// The first verdict that is not healthy.
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
-        let mut leads = false;
+        let mut whole = Verdict::healthy();
         for child in self.children(properties)? {
             let verdict =
                 child.flavor.healthy(&child.properties, instance).await.map_err(of_child(&child.name))?;
             if verdict.health != Health::Healthy {
                 return Ok(Verdict { message: format!("{}: {}", child.name, verdict.message), ..verdict });
             }
-            leads |= verdict.leads;
+            whole.leads |= verdict.leads;
+            if verdict.impairment().is_some() {
+                whole.message = verdict.message;
+            }
         }
-        Ok(Verdict { leads, ..Verdict::healthy() })
+        Ok(whole)
     }
 
     /// Drains all of them, even if one fails; all failures are reported.

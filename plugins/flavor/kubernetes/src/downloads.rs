@@ -28,18 +28,33 @@ impl Cluster<'_> {
         let service =
             fields.boot_service.as_ref().filter(|_| self.context.read_only && self.is_established())?;
         let architecture = service.architecture.or(Architecture::named(std::env::consts::ARCH))?.as_str();
-        let check = |program: &'static str| async move {
-            let path = format!("{version}/bin/linux/{architecture}/{program}");
-            let (verb, why) = match get(&format!("{}/{path}", fields.install.mirror()), 0, TIMEOUT).await {
-                Ok(it) if it.status().is_success() => return None,
-                Ok(it) if is_absent(it.status()) => ("cannot", format!("the mirror returns {}", it.status())),
-                Ok(it) => ("may fail to", format!("the mirror returns {} to this manager", it.status())),
-                Err(why) => ("may fail to", format!("this manager cannot reach the mirror ({why})")),
-            };
-            let remedy = "repair the mirror, or set Install.Mirror; ignore this if the image has the Kubernetes binaries";
-            Some(Finding::bad(format!("a new machine {verb} download {path}: {why}"), remedy))
+        let install = &fields.install;
+        let mut downloads = Vec::from_iter(PROGRAMS.map(|it| {
+            (install.mirror(), "Install.Mirror", format!("{version}/bin/linux/{architecture}/{it}"))
+        }));
+        if let Some(runtime) = &install.runtime {
+            downloads.extend(
+                runtime.paths(architecture).map(|it| (runtime.mirror(), "Install.Runtime.Mirror", it)),
+            );
+        }
+        let check = |(mirror, field, path): (&str, &'static str, String)| {
+            let url = format!("{mirror}/{path}");
+            async move {
+                let (verb, why) = match get(&url, 0, TIMEOUT).await {
+                    Ok(it) if it.status().is_success() => return None,
+                    Ok(it) if is_absent(it.status()) => {
+                        ("cannot", format!("the mirror returns {}", it.status()))
+                    }
+                    Ok(it) => ("may fail to", format!("the mirror returns {} to this manager", it.status())),
+                    Err(why) => ("may fail to", format!("this manager cannot reach the mirror ({why})")),
+                };
+                let remedy =
+                    format!("repair the mirror, or set {field}; ignore this if the image has the program");
+                Some(Finding::bad(format!("a new machine {verb} download {path}: {why}"), remedy))
+            }
         };
-        let failure = join_all(PROGRAMS.map(check)).await.into_iter().flatten().next();
+        let failure =
+            join_all(Vec::from_iter(downloads.into_iter().map(check))).await.into_iter().flatten().next();
         failure.or_else(|| Some(Finding::good(format!("the mirror has Kubernetes {version}"))))
     }
 

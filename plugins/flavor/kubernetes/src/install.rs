@@ -1,16 +1,20 @@
 //! The named boot steps that turn a stock Debian or Ubuntu machine into a node. Only groups with `BootService` get them.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use kit::boot::{APT_INSTALL, named_step};
+use kit::boot::{APT_INSTALL, KERNEL_LIMITS, WRITE_FILE, named_step};
+use model::boot::ADDRESS_CHECK;
+use model::versions::VERSIONS;
 use serde_json::Value;
 use template::shell_quote;
 
-use crate::properties::{BUILT_IN_CHECKSUMS, Network, Properties};
+use crate::properties::{Network, Properties};
 use crate::script::Step;
 
 const COMMON: &str = include_str!("install/common.sh");
+const ADDRESS: &str = include_str!("install/address.sh");
+const DOWNLOAD: &str = include_str!("install/download.sh");
+const RUNTIME: &str = include_str!("install/runtime.sh");
 const PACKAGES: &str = include_str!("install/packages.sh");
 const PROBE: &str = include_str!("install/probe.sh");
 const SYSTEM: &str = include_str!("install/system.sh");
@@ -30,25 +34,45 @@ pub(crate) struct Installation<'a> {
     pub(crate) image_repository: Option<&'a str>,
 }
 
-fn step(name: &str, variables: &[(&str, &str)], parts: &[&str]) -> String {
-    let variables = variables.iter().map(|(name, value)| format!("{name}={}\n", shell_quote(value)));
-    named_step(name, &(variables.collect::<String>() + &parts.concat()))
+fn assignments(variables: &[(&str, &str)]) -> String {
+    variables.iter().map(|(name, value)| format!("{name}={}\n", shell_quote(value))).collect()
 }
 
-fn lines(pairs: &BTreeMap<String, String>) -> String {
-    pairs.iter().flat_map(|(key, value)| [key.as_str(), " ", value.as_str(), "\n"]).collect()
+fn step(name: &str, variables: &[(&str, &str)], parts: &[&str]) -> String {
+    named_step(name, &(assignments(variables) + &parts.concat()))
+}
+
+fn lines<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
+    pairs.into_iter().flat_map(|(key, value)| [key.as_str(), " ", value.as_str(), "\n"]).collect()
+}
+
+/// The variables that decide which containerd a machine gets, and the function `locate_runtime`.
+fn runtime_variables(properties: &Properties) -> String {
+    let install = &properties.fields.install;
+    let runtime = install.runtime.clone().unwrap_or_default();
+    let [containerd_path, runc_path] = runtime.paths("${architecture}");
+    let locate = format!(
+        "locate_runtime() {{ find_architecture; containerd_path={containerd_path} runc_path={runc_path}; }}\n"
+    );
+    locate
+        + &assignments(&[
+            ("pinned", install.containerd_version.as_deref().unwrap_or_default()),
+            ("containerd", &runtime.containerd),
+            ("runc", &runtime.runc),
+            ("min_containerd", &VERSIONS.components(&properties.version.to_string()).min_containerd),
+        ])
 }
 
 /// A script for [`spi::PROBE_TAG`].
 pub(crate) fn probe(properties: &Properties) -> String {
     let install = &properties.fields.install;
-    let variables = [
-        ("version", properties.version.to_string()),
-        ("mirror", install.mirror().to_owned()),
-        ("checksums", lines(&install.checksums).to_ascii_lowercase()),
-        ("pinned", install.containerd_version.clone().unwrap_or_default()),
-    ];
-    variables.map(|(name, value)| format!("{name}={}\n", shell_quote(&value))).concat() + COMMON + PROBE
+    let variables = assignments(&[
+        ("version", &properties.version.to_string()),
+        ("mirror", install.mirror()),
+        ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
+        ("runtime_mirror", install.runtime.as_ref().map_or("", |it| it.mirror())),
+    ]);
+    variables + &runtime_variables(properties) + COMMON + PROBE
 }
 
 impl Installation<'_> {
@@ -63,19 +87,24 @@ impl Installation<'_> {
         let servers: Vec<String> = self.control_plane.iter().map(IpAddr::to_string).collect();
         let subnets = format!("{},{}", network.pod_subnet, network.service_subnet);
         let direct = format!("{},{},{subnets}", network.api_address(), servers.join(","));
-        vec![
-            step(
-                "install packages",
-                &[
-                    ("programs", &programs.join(" ")),
-                    ("pinned", install.containerd_version.as_deref().unwrap_or_default()),
-                ],
-                &[COMMON, APT_INSTALL, PACKAGES],
-            ),
+        let runtime = runtime_variables(properties);
+        let release = format!("{}/", version.trim_start_matches('v'));
+        let built_in = lines(VERSIONS.checksums.iter().filter(|(key, _)| key.starts_with(&release)));
+        let mut steps = Vec::from_iter(self.address_check());
+        steps.push(step(
+            "install packages",
+            &[("programs", &programs.join(" "))],
+            &[&runtime, COMMON, WRITE_FILE, APT_INSTALL, PACKAGES],
+        ));
+        steps.extend(install.runtime.iter().map(|it| {
+            let variables = [("mirror", it.mirror()), ("checksums", &lines(&it.checksums()))];
+            step("install containerd", &variables, &[&runtime, COMMON, WRITE_FILE, DOWNLOAD, RUNTIME])
+        }));
+        steps.extend([
             step(
                 "prepare the system",
                 &[("allows_swap", &allows_swap), ("subnets", &subnets)],
-                &[COMMON, SYSTEM],
+                &[COMMON, WRITE_FILE, KERNEL_LIMITS, SYSTEM],
             ),
             step(
                 "install Kubernetes",
@@ -83,12 +112,12 @@ impl Installation<'_> {
                     ("version", &version),
                     ("mirror", install.mirror()),
                     ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
-                    ("built_in", BUILT_IN_CHECKSUMS),
+                    ("built_in", &built_in),
                     ("node", self.node),
                     ("cloud", properties.fields.cloud_provider.map_or("", |it| it.name())),
                     ("control_plane", servers.first().map_or("", String::as_str)),
                 ],
-                &[COMMON, PROGRAMS, KUBELET],
+                &[COMMON, WRITE_FILE, DOWNLOAD, PROGRAMS, KUBELET],
             ),
             step(
                 "configure containerd",
@@ -98,7 +127,7 @@ impl Installation<'_> {
                     ("registries", &lines(&install.registry_mirrors)),
                     ("direct", &direct),
                 ],
-                &[COMMON, CONTAINERD],
+                &[COMMON, WRITE_FILE, CONTAINERD],
             ),
             // The script has its own retries. `||` directly after it would turn off its `set -e`.
             step(
@@ -106,6 +135,22 @@ impl Installation<'_> {
                 &[("direct", &direct)],
                 &[WITHOUT_PROXY, "(\n", script, ")\n[ $? = 0 ] || exit 78\n"],
             ),
-        ]
+        ]);
+        steps
+    }
+
+    /// None if the machine uses neither of Kubernetes' own download sites.
+    fn address_check(&self) -> Option<String> {
+        let install = &self.properties.fields.install;
+        let mirror = if install.has_default_mirror() { install.mirror() } else { "" };
+        let uses_registry =
+            self.image_repository.is_none() && !install.registry_mirrors.contains_key("registry.k8s.io");
+        let variables = [
+            ("version", &*self.properties.version.to_string()),
+            ("mirror", mirror),
+            ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
+            ("uses_registry", &uses_registry.to_string()),
+        ];
+        (uses_registry || !mirror.is_empty()).then(|| step(ADDRESS_CHECK, &variables, &[COMMON, ADDRESS]))
     }
 }

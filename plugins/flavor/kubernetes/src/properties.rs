@@ -5,15 +5,17 @@ mod check;
 mod install;
 mod kubeadm_settings;
 mod problems;
+mod runtime;
 
 pub(crate) use add_ons::AddOnSource;
-pub(crate) use install::{BUILT_IN_CHECKSUMS, PROGRAMS};
+pub(crate) use install::PROGRAMS;
 pub(crate) use problems::problem;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use model::versions::VERSIONS;
 use model::{Allocation, Opaque, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,7 +24,7 @@ use spi::Error;
 use spi::workloads::Amounts;
 
 use crate::machine::CONTROL_PLANE_LABEL;
-use crate::version::{TESTED_MINORS, Version};
+use crate::version::Version;
 pub(crate) use check::is_label;
 
 /// The port of the local proxy on each machine.
@@ -257,12 +259,9 @@ impl Properties {
         let findings = self.fields.kubeadm.findings();
         refuse(findings.errors)?;
         let mut warnings = findings.warnings;
-        if !TESTED_MINORS.contains(&self.version.minor) {
-            let [first, last] = TESTED_MINORS;
-            let what = format!(
-                "InfraKit is tested with Kubernetes 1.{first} and 1.{last}, but not with {}",
-                self.version
-            );
+        let known = VERSIONS.minor(&self.version.to_string());
+        if known.is_none_or(|it| it.verified == "none") {
+            let what = format!("InfraKit has not been checked against Kubernetes {}", self.version);
             warnings.push(problem(
                 "Version",
                 what,
@@ -271,6 +270,7 @@ impl Properties {
         }
         let service = self.fields.boot_service.as_ref();
         warnings.extend(service.and_then(|it| self.fields.install.unpinned(self.version, it)));
+        warnings.extend(service.and_then(|_| self.fields.install.old_containerd(self.version)));
         let unused = |_| {
             problem("KubeJoinIP", "this field has no effect", "remove it; machines join through `Endpoint`")
         };

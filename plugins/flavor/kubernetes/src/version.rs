@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The first version whose kubeadm reads the configuration format v1beta4.
 const MIN_MINOR: u32 = 31;
 
-/// The minor versions with which the flavor has been run.
-pub(crate) const TESTED_MINORS: [u32; 2] = [33, 34];
-
 /// A release of Kubernetes 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Version {

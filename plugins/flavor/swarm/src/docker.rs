@@ -11,8 +11,8 @@ use bollard::Docker;
 use bollard::errors::Error as Fault;
 use bollard::models::{Service, Task};
 use bollard::query_parameters::{
-    DeleteNodeOptionsBuilder, ListServicesOptions, ListTasksOptionsBuilder, ListVolumesOptions,
-    UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
+    DeleteNodeOptionsBuilder, InspectNetworkOptions, ListServicesOptions, ListTasksOptionsBuilder,
+    ListVolumesOptions, UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
 
 use crate::address::Address;
@@ -251,6 +251,13 @@ impl Engine for Remote {
             .build();
         let spec = found.spec.unwrap_or_default();
         self.ask(|docker| async move { docker.update_swarm(spec, options).await }).await
+    }
+
+    async fn overlay_peers(&self) -> Result<BTreeSet<IpAddr>, Trouble> {
+        let options = None::<InspectNetworkOptions>;
+        let network =
+            self.ask(|docker| async move { docker.inspect_network("ingress", options).await }).await?;
+        Ok(network.peers.into_iter().flatten().filter_map(|it| it.ip?.parse().ok()).collect())
     }
 
     async fn is_manager(&self, address: IpAddr) -> bool {

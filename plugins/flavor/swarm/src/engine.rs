@@ -1,6 +1,6 @@
 //! What is asked of a Docker engine about its Swarm, and what it answers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -43,6 +43,9 @@ pub(crate) trait Engine: Send + Sync + 'static {
 
     /// Replaces the join token of a role: the old one lets nobody in any more.
     async fn rotate(&self, role: Role) -> Result<(), Trouble>;
+
+    /// The addresses of the nodes that the engine knows on the ingress network, with its own. Empty without that network.
+    async fn overlay_peers(&self) -> Result<BTreeSet<IpAddr>, Trouble>;
 
     /// Whether somebody listens at this address where managers do.
     async fn is_manager(&self, address: IpAddr) -> bool;

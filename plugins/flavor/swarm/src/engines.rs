@@ -14,6 +14,7 @@ use crate::docker::Remote;
 use crate::drain::Drain;
 use crate::engine::{Engine, Node, Role, State};
 use crate::link;
+use crate::overlays::Overlays;
 use crate::properties::Properties;
 use crate::rotation::Issued;
 use crate::verdict::Who;
@@ -33,6 +34,7 @@ pub(crate) struct Known {
     /// Held while a token is fetched and noted, or replaced: nobody is given one that has just been replaced.
     pub(crate) tokens: tokio::sync::Mutex<()>,
     pub(crate) issued: Issued,
+    pub(crate) overlays: Overlays,
     /// Nodes of machines that were lost, by their ids.
     lost: Mutex<BTreeMap<String, Lost>>,
     /// The links of the instances whose nodes have been in the Swarm.
@@ -96,6 +98,7 @@ impl Known {
             demotion,
             tokens,
             issued: Issued::default(),
+            overlays: Overlays::default(),
             lost: Mutex::default(),
             joined: Mutex::default(),
         }

@@ -1,7 +1,7 @@
 //! A Swarm in memory, and an unkind one: its lists are old, it changes nodes behind one's back, loses its leader and its
 //! answers, takes its time to make a manager a worker, and gives all machines one host name.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -50,6 +50,8 @@ pub(crate) struct World {
     /// Where managers listen that the engine does not know.
     pub(crate) strangers: Vec<IpAddr>,
     pub(crate) contacted: Vec<IpAddr>,
+    /// Of the ingress network.
+    pub(crate) peers: BTreeSet<IpAddr>,
     slow: Duration,
     away: bool,
     lists: usize,
@@ -74,6 +76,7 @@ impl Default for World {
             membership: Membership::Manager,
             rotated: Vec::new(),
             strangers: Vec::new(),
+            peers: BTreeSet::new(),
             contacted: Vec::new(),
             slow: Duration::ZERO,
             away: false,
@@ -291,6 +294,10 @@ impl Engine for Fake {
         world.answers()?;
         world.rotated.push(role);
         Ok(())
+    }
+
+    async fn overlay_peers(&self) -> Result<BTreeSet<IpAddr>, Trouble> {
+        Ok(self.world().peers.clone())
     }
 
     async fn is_manager(&self, address: IpAddr) -> bool {

@@ -337,6 +337,12 @@ impl Flavors for Nodes {
                 format!("node {} ({}) {fault}", node.id, node.hostname),
             ));
         }
+        if verdict.health == Health::Healthy
+            && let Some(node) = who.among(&nodes).into_iter().find(|it| it.state == State::Ready)
+            && let Some(fault) = known.overlays.fault(&*known.engine, node, &nodes).await
+        {
+            return Ok(Verdict::impaired(&fault));
+        }
         Ok(verdict)
     }
 

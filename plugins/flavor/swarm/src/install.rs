@@ -15,10 +15,25 @@ pub(crate) struct Installation {
     /// The version of Docker, such as `"26.1"` or `26.1.5`. A machine that cannot get it fails its boot. By default, the version in the
     /// image, or else the distribution's current one.
     version: String,
-    /// The apt sources to install `docker.io` from, as the text of a `.sources` file. By default, those of the image.
+    /// The package to install if the image has no Docker.
+    package: Package,
+    /// The apt sources to install the package from, as the text of a `.sources` file. By default, those of the image, and for
+    /// `docker-ce` also download.docker.com.
     apt_sources: String,
     /// The content of `/etc/docker/daemon.json`, such as `registry-mirrors`. It replaces the image's file.
     config: Map<String, Value>,
+}
+
+/// A build of Docker Engine.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+enum Package {
+    /// The distribution's.
+    #[default]
+    #[serde(rename = "docker.io")]
+    Distribution,
+    /// Docker's own.
+    #[serde(rename = "docker-ce")]
+    Vendor,
 }
 
 impl Installation {
@@ -57,13 +72,14 @@ impl Installation {
         let (config, default) =
             if self.config.is_empty() { ("", config.as_str()) } else { (config.as_str(), "") };
         let variables = [
+            ("package", if self.package == Package::Vendor { "docker-ce" } else { "docker.io" }),
             ("version", self.version.as_str()),
             ("sources", &self.apt_sources),
             ("config", config),
             ("default_config", default),
         ];
         let variables = variables.map(|(name, value)| format!("{name}={}\n", shell_quote(value))).concat();
-        format!("{variables}{}{SCRIPT}", boot::APT_INSTALL)
+        format!("{variables}{}{}{}{SCRIPT}", boot::APT_INSTALL, boot::WRITE_FILE, boot::KERNEL_LIMITS)
     }
 }
 

@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2154 # install.rs sets version, sources and config.
+# shellcheck shell=sh disable=SC2154 # install.rs sets package, version, sources and config.
 set -eu
 cd "$INFRAKIT_BOOT_DIR"
 unset DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS_VERIFY
@@ -41,8 +41,8 @@ configure() {
   if [ "$proxy$plain_proxy" ] && [ -d /run/systemd/system ]; then
     # Docker would send the traffic between the Swarm's nodes to the proxy too.
     printf '%s\n' "HTTPS_PROXY=$proxy" "HTTP_PROXY=$plain_proxy" "NO_PROXY=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,fc00::/7,${no_proxy:-${NO_PROXY:-}}" |
-      sed 's/[\\"]/\\&/g' | install -m 600 /dev/stdin /etc/docker/proxy.env
-    printf '[Service]\nEnvironmentFile=/etc/docker/proxy.env\n' | install -D -m 644 /dev/stdin /etc/systemd/system/docker.service.d/infrakit-proxy.conf
+      sed 's/[\\"]/\\&/g' | write_file /etc/docker/proxy.env 600
+    printf '[Service]\nEnvironmentFile=/etc/docker/proxy.env\n' | write_file /etc/systemd/system/docker.service.d/infrakit-proxy.conf
     systemctl daemon-reload
   fi
   if [ "$config$proxy$plain_proxy" ] && pidof dockerd >/dev/null; then systemctl restart docker || service docker restart; fi
@@ -52,15 +52,32 @@ use_sources() {
   export APT_CONFIG="$PWD/apt.conf"
   : >apt.conf
   if [ "$sources" ]; then
-    printf '%s\n' "$sources" | install -D -m 600 /dev/stdin sources/docker.sources
+    printf '%s\n' "$sources" | write_file "$PWD/sources/docker.sources" 600
     echo "Dir::Etc::SourceList \"/dev/null\"; Dir::Etc::SourceParts \"$PWD/sources\";" >>apt.conf
     apt-get indextargets >/dev/null || give_up "Engine.AptSources: apt cannot read the text; write it like a .sources file"
+  elif [ "$package" = docker-ce ] && [ -z "$(offered docker-ce)" ]; then
+    add_dockers_repository
   fi
 }
 
+# The image's own sources stay as they are, and have the dependencies.
+add_dockers_repository() {
+  # shellcheck source=/dev/null
+  system=$(. /etc/os-release && echo "$ID $VERSION_CODENAME")
+  url=https://download.docker.com/linux/${system% *}
+  # apt verifies as an unprivileged user, who cannot read this directory, so the key goes into the entry.
+  key=$(curl -fsSL --connect-timeout 10 -m 60 --retry 5 "$url/gpg") || { echo "cannot download $url/gpg" >&2; exit 1; }
+  mkdir -p sources
+  # apt refuses two entries for one repository with different keys.
+  for it in /etc/apt/sources.list.d/*; do [ ! -e "$it" ] || grep -qF download.docker.com "$it" || ln -sf "$it" sources/; done
+  printf 'Types: deb\nURIs: %s\nSuites: %s\nComponents: stable\nSigned-By:\n%s\n' "$url" "${system#* }" \
+    "$(echo "$key" | sed 's/^$/./; s/^/ /')" >sources/infrakit-docker.sources
+  echo "Dir::Etc::SourceParts \"$PWD/sources\";" >>apt.conf
+}
+
 find_exact_version() {
-  exact=$(offered docker.io | wanted) ||
-    give_up "apt has no docker.io $version (it has: $(offered docker.io | xargs)); change Engine.Version or Engine.AptSources"
+  exact=$(offered "$package" | wanted) ||
+    give_up "apt has no $package $version (it has: $(offered "$package" | xargs)); change Engine.Version or Engine.AptSources"
 }
 
 check_present_version() {
@@ -79,7 +96,7 @@ probe() {
   mkdir lists
   echo "Dir::State::Lists \"$PWD/lists\"; Dir::Cache \"$PWD\";" >>apt.conf
   printf '#clear APT::Update;\n#clear Acquire::IndexTargets::deb-src;\n' >no-hooks.conf
-  apt-get -qq -c no-hooks.conf update -o APT::Update::Error-Mode=any 2>errors || offered docker.io | wanted >/dev/null ||
+  apt-get -qq -c no-hooks.conf update -o APT::Update::Error-Mode=any 2>errors || offered "$package" | wanted >/dev/null ||
     give_up "apt cannot update its lists ($(grep -m 1 '^E: ' errors)); repair its sources"
   find_exact_version
 }
@@ -88,28 +105,36 @@ install_packages() {
   use_sources
   end=$(($(date +%s) + 600))
   # Only a complete update proves that a version does not exist. Without the option, apt ignores network errors.
-  until apt-get -qq update -o APT::Update::Error-Mode=any || offered docker.io | wanted >/dev/null; do
+  until apt-get -qq update -o APT::Update::Error-Mode=any || offered "$package" | wanted >/dev/null; do
     [ "$(date +%s)" -lt $end ] || exit 1
     sleep 5
   done
   find_exact_version
-  set -- "docker.io${version:+=$exact}"
-  # Debian 13 has the client in a package that is only recommended.
-  if offered docker-cli | grep -qxF "$exact"; then set -- "$@" "docker-cli${version:+=$exact}"; fi
+  set -- "$package${version:+=$exact}"
+  # Debian 13 only recommends the client's package, and docker-ce accepts a client of any version.
+  if [ "$package" = docker-ce ]; then client=docker-ce-cli runtime=containerd.io; else client=docker-cli runtime=containerd; fi
+  if offered $client | grep -qxF "$exact"; then set -- "$@" "$client${version:+=$exact}"; fi
   # apt would resolve a conflict, or repair another package's dependencies, by removing the machine's own software.
   removed=$(apt-get -s install "$@" 2>/dev/null | awk '/^Remv/ {print $2}' | xargs)
-  [ -z "$removed" ] || give_up "installing docker.io would remove $removed; remove that yourself, or install Docker in the image"
+  [ -z "$removed" ] || give_up "installing $package would remove $removed; remove that yourself, or install Docker in the image"
   echo 'APT::Get::Remove "false";' >>apt.conf
   apt_install "$@"
   # An unattended upgrade would restart Docker on all managers on the same day.
-  for it in "$@" containerd; do apt-mark hold "${it%%=*}"; done
+  for it in "$@" $runtime; do apt-mark hold "${it%%=*}"; done
+}
+
+# Unless ip_vs is loaded when Docker sets up a network, the kernel silently drops the packets of connections to a removed task.
+prepare_kernel() {
+  [ -d /run/systemd/system ] && ! systemd-detect-virt -cq || return 0
+  for module in ip_vs ip_vs_rr br_netfilter; do if modprobe -q $module; then echo $module; fi; done | write_file /etc/modules-load.d/swarm.conf
+  raise_kernel_limits /etc/sysctl.d/60-swarm-limits.conf
 }
 
 if [ "${is_probe:-}" ]; then probe; exit; fi
 # A power cut may leave the programs unpacked, but not set up.
 if ! has dockerd || ! has docker; then : >installing; sync .; fi
 # `infrakit bootstrap` repeats all steps, and a node must keep its labels.
-[ "$(docker info --format '{{.Swarm.LocalNodeState}}' 2>/dev/null)" = active ] || configure
+[ "$(docker info --format '{{.Swarm.LocalNodeState}}' 2>/dev/null)" = active ] || { prepare_kernel; configure; }
 if [ -e installing ]; then
   require_apt
   install_packages

@@ -34,6 +34,7 @@ mod install;
 mod link;
 mod node_list;
 mod nodes;
+mod overlays;
 mod pinning;
 mod properties;
 mod quorum;

@@ -3,6 +3,8 @@
 //! The plugin runs on a manager's machine, and connects to each worker whose node is down. `reconnect.sh` takes the caller's address as a
 //! hint, checks that a manager of its own Swarm listens there, and gives the address to Docker. The worker keeps its node and its
 //! certificate, so it needs no join token and leaves no old node behind.
+//!
+//! The same script restarts Docker if the worker has lost its overlay networks, which [`crate::overlays`] reports.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,19 +19,25 @@ const SCRIPT: &str = include_str!("reconnect.sh");
 /// How often a worker is contacted while the plugin waits for its return from maintenance.
 pub(crate) const CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The boot step that installs the script. Both files are in directories that the `ssh` plugin resets.
+/// The boot step that installs the script. The `ssh` plugin removes both files in a reset.
 pub(crate) fn step() -> String {
     let commands = format!(
         "set -e
 [ -d /run/systemd/system ] || exit 0
-mkdir -p /etc/docker /etc/systemd/system/docker.service.d
+mkdir -p /etc/docker
 cat >/etc/docker/infrakit-reconnect.sh <<'END'
 {SCRIPT}END
-cat >/etc/systemd/system/docker.service.d/infrakit-reconnect.conf <<'END'
+cat >/etc/systemd/system/infrakit-reconnect.service <<'END'
+[Unit]
+Description=Reconnects this Swarm worker
 [Service]
-ExecStartPost=-/usr/bin/systemd-run --no-block --collect --unit infrakit-reconnect -p After=docker.service /bin/sh /etc/docker/infrakit-reconnect.sh
+ExecStart=/bin/sh /etc/docker/infrakit-reconnect.sh
+Restart=always
+RestartSec=5
+[Install]
+WantedBy=multi-user.target
 END
-systemctl daemon-reload"
+systemctl -q enable --now infrakit-reconnect"
     );
     boot::named_step("set up reconnection", &commands)
 }
@@ -55,19 +63,58 @@ mod tests {
     const MACHINE: &str = r#"
         state=pending running=true peer='[::ffff:10.0.0.9]' managers=10.0.0.9:2377 during_check=:
         mkdir swarm; printf unchanged >swarm/state.json
-        docker() { case $3 in *LocalNodeState*) echo $state ;; *RootDir*) echo . ;; *) echo 10.0.0.1:2377 ;; esac; }
-        systemctl() { if [ $1 = try-restart ]; then : >restarted; else $running; fi; }
+        advertised=10.0.0.5 own=10.0.0.5 peers=2 rounds=1
+        echo '{"LocalAddr":"","AdvertiseAddr":""}' >swarm/docker-state.json
+        docker() {
+          case $3 in
+            *NodeAddr*) echo $state false $advertised 10.0.0.1:2377 ;;
+            *LocalNodeState*) echo $state ;;
+            *RootDir*) echo . ;;
+            --format) echo $peers ;;
+            *) echo 10.0.0.1:2377 ;;
+          esac
+        }
+        ip() { if [ $1 = route ]; then echo "10.0.0.1 src $own uid 0"; else echo $own | grep -xF $5; fi; }
+        systemctl() { if [ $1 = try-restart ]; then echo >>restarted; else $running; fi; }
         timeout() {
           if [ $2 = openssl ]; then eval "$during_check"; echo "$managers" | grep -qF "$5"
           else echo "CLOSE-WAIT 1 0 [::ffff:10.0.0.5]:2377 $peer:40000"; fi
         }
-        sleep() { exit; }"#;
+        sleep() { [ $((rounds -= 1)) -gt 0 ] || exit; }"#;
+
+    fn run(setup: &str) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        let script = SCRIPT.replace("=/run/", "=./");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!("{MACHINE}\n{setup}\n{script}")]).current_dir(&directory);
+        assert_eq!(String::from_utf8_lossy(&shell.output().unwrap().stderr), "", "{setup}");
+        directory
+    }
+
+    #[test]
+    fn docker_is_restarted_only_if_that_can_bring_the_overlay_networks_back() {
+        for (case, setup, restarts) in [
+            ("all is well", "rounds=50", 0),
+            ("the lease came after Docker had started", "advertised=169.254.1.1", 1),
+            ("the machine has another address now", "advertised=10.0.0.77", 1),
+            ("there is no lease yet", "advertised=169.254.1.1 own=169.254.1.2", 0),
+            (
+                "the address was given",
+                r#"advertised=10.0.0.77; echo '{"AdvertiseAddr":"x"}' >swarm/docker-state.json"#,
+                0,
+            ),
+            ("a short isolation", "peers=1 rounds=19 managers=10.0.0.1:2377", 0),
+            ("a partition", "peers=1 rounds=50", 0),
+            ("a lasting isolation", "peers=1 rounds=50 managers=10.0.0.1:2377", 1),
+        ] {
+            let directory = run(&format!("state=active {setup}"));
+            let log = std::fs::read_to_string(directory.path().join("restarted")).unwrap_or_default();
+            assert_eq!(log.len(), restarts, "{case}");
+        }
+    }
 
     fn stored_managers(setup: &str) -> String {
-        let directory = tempfile::tempdir().unwrap();
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", &format!("{MACHINE}\n{setup}\n{SCRIPT}")]).current_dir(&directory);
-        assert_eq!(String::from_utf8_lossy(&shell.output().unwrap().stderr), "", "{setup}");
+        let directory = run(setup);
         let stored = std::fs::read_to_string(directory.path().join("swarm/state.json")).unwrap();
         assert_eq!(directory.path().join("restarted").exists(), stored != "unchanged", "{setup}");
         stored

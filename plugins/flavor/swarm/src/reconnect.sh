@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Runs after each start of a worker's Docker Engine, until the engine has reached a manager. reconnect.rs describes the design.
+# Runs beside a worker's Docker Engine, and brings it back to its managers and its overlay networks. reconnect.rs describes the design.
 set -fu
 engine() { docker info --format "$1"; }
 
@@ -33,12 +33,57 @@ use_address() {
     systemctl try-restart docker
 }
 
-while is_pending; do
+find_manager() {
   swarm=$(engine '{{.DockerRootDir}}')/swarm
   # A promoted worker needs the port itself, and an unfinished join is left to the boot script.
-  if [ -d "$swarm/raft/wal-v3-encrypted" ] || grep -qs '"JoinInProgress":true' "$swarm/docker-state.json"; then exit; fi
+  if [ -d "$swarm/raft/wal-v3-encrypted" ] || grep -qs '"JoinInProgress":true' "$swarm/docker-state.json"; then sleep 5; return; fi
   for caller in $(callers); do
     if is_manager "$caller:2377" && needs_address "$caller:2377"; then use_address "$caller:2377"; fi
   done
   sleep 0.5
+}
+
+# Docker chooses its address when it starts, which may be before the DHCP server has answered.
+has_wrong_address() { # the advertised address, a manager
+  own=$(ip route get "$(echo "${2%:*}" | tr -d '[]')" 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')
+  case $own in '' | "$1" | 169.254.*) return 1 ;; esac
+  # An address that was given at the join stays after a restart.
+  grep -qs '"AdvertiseAddr":""' "$swarm/docker-state.json" && grep -qs '"LocalAddr":""' "$swarm/docker-state.json" || return
+  case $1 in 169.254.*) ;; *) [ -z "$(ip -o address show to "$1")" ] ;; esac
+}
+
+# Every node joins the ingress network. Its peers find each other again by themselves after a partition, so this waits five minutes.
+is_isolated() { # a manager
+  if [ "$(docker network inspect --format '{{len .Peers}}' ingress 2>/dev/null)" = 1 ] && is_manager "$1"; then
+    isolated=$((isolated + 1))
+  else
+    isolated=0
+  fi
+  [ $isolated -ge 20 ]
+}
+
+# A restart stops the containers, and does not help against a firewall, so isolation gets one restart in a boot.
+check_networks() { # the advertised address, a manager
+  swarm=$(engine '{{.DockerRootDir}}')/swarm
+  if has_wrong_address "$1" "$2"; then
+    echo "Docker Engine advertises $1, but this machine's address is $own; restarting it"
+    systemctl try-restart docker
+  elif [ ! -e $restarted ] && is_isolated "$2"; then
+    echo "this node has no peer on its overlay networks; restarting Docker Engine"
+    : >$restarted
+    systemctl try-restart docker
+  fi
+}
+
+isolated=0 restarted=/run/infrakit-reconnect.restarted
+while :; do
+  # shellcheck disable=SC2046 # A list of words.
+  set -- $(systemctl -q is-active docker &&
+    engine '{{with .Swarm}}{{.LocalNodeState}} {{.ControlAvailable}} {{.NodeAddr}}{{range .RemoteManagers}} {{.Addr}}{{end}}{{end}}')
+  case ${1:-},${2:-},$# in
+    pending,*) find_manager ;;
+    active,false,[4-9] | active,false,??) check_networks "$3" "$4"; sleep 15 ;;
+    active,*) sleep 15 ;;
+    *) sleep 2 ;;
+  esac
 done

@@ -7,7 +7,7 @@ mod ecs;
 mod properties;
 mod signature;
 
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
@@ -24,6 +24,17 @@ const OPTIONS: &[KindOption] = cloud::options![
     option("metadata-endpoint", None, "URL of the metadata service [default: http://100.100.100.200]"),
 ];
 
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[("region", &["ALICLOUD_REGION"])];
+
+/// The variables of the lasting credential that the plugin would use, which are no options. A key with a security token expires.
+pub fn credential_variables() -> Vec<String> {
+    match cloud::settings::variable("ALIBABA_CLOUD_SECURITY_TOKEN") {
+        Some(_) => Vec::new(),
+        None => ["ALIBABA_CLOUD_ACCESS_KEY_ID", "ALIBABA_CLOUD_ACCESS_KEY_SECRET"].map(str::to_owned).into(),
+    }
+}
+
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "aliyun",
@@ -37,7 +48,7 @@ pub const KIND: Kind = Kind {
 const PROFILE: Profile = Profile { has_console: true, ..Profile::new(PluginClass::A, 10, 5.0, 5) };
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS).or_variables("region", &["ALICLOUD_REGION"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let endpoint = settings.region("region")?.map(|it| format!("https://ecs.{it}.aliyuncs.com"));
     let api = settings.api(
         endpoint,

@@ -35,8 +35,9 @@ impl Blueprint for ClusterBlueprint {
     fn features(&self) -> Features {
         Features {
             location: Some("eu-west-1"),
-            machine_type: Some("t3.medium"),
-            image: true,
+            // The Free plan allows only the second.
+            machine_types: &["t3.medium", "c7i-flex.large"],
+            image: Some(pins::DEFAULT_IMAGE),
             network: true,
             firewall: true,
             load_balancer: true,

@@ -38,6 +38,10 @@ const UNAUTHENTICATED: [&str; 5] = [
     "UnrecognizedClientException",
     "InvalidSignatureException",
 ];
+/// AWS has no error code of its own for this.
+const FREE_PLAN_REFUSAL: &str = "instance type is not eligible for Free Tier";
+const FREE_PLAN_REMEDY: &str =
+    "use c7i-flex.large or m7i-flex.large, or upgrade the account to the paid plan";
 /// The account's limits rarely change within seconds.
 const QUOTA_DELAY: Duration = Duration::from_secs(15);
 
@@ -86,6 +90,10 @@ impl Failure {
             Error::exhausted(Shortage::Capacity, retry_after, what)
         } else if is_quota(&code) {
             Error::exhausted(Shortage::Quota, retry_after.or(Some(QUOTA_DELAY)), what)
+        } else if code == "InvalidParameterCombination" && message.contains(FREE_PLAN_REFUSAL) {
+            // Like a quota, this is a limit of the account that another type may not have.
+            let what = format!("{operation} failed: {code}: {FREE_PLAN_REFUSAL}; {FREE_PLAN_REMEDY}");
+            Error::exhausted(Shortage::Quota, Some(QUOTA_DELAY), what)
         } else if is(&DENIED) {
             Error::internal(format!("{operation} is not permitted ({shown}); {ALLOW}"))
         } else if is(&EXPIRED) {

@@ -9,7 +9,7 @@ mod properties;
 mod virtual_machine;
 
 use cloud::auth::Session;
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
@@ -19,6 +19,15 @@ const OPTIONS: &[KindOption] = cloud::options![
     option("resource-group", Some("AZURE_RESOURCE_GROUP"), "resource group of the machines"),
     option("endpoint", None, "URL of Azure Resource Manager [default: https://management.azure.com]"),
 ];
+
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[("resource-group", &["AZURE_DEFAULTS_GROUP"])];
+
+/// The variables of the lasting credential that the plugin would use, which are no options.
+pub fn credential_variables() -> Vec<String> {
+    let names = ["AZURE_CLIENT_SECRET", "AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_AUTHORITY_HOST"];
+    cloud::settings::variable(names[0]).map(|_| names.map(str::to_owned).into()).unwrap_or_default()
+}
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -38,7 +47,7 @@ const PROFILE: Profile = Profile {
 const PUBLIC_CLOUD: &str = "https://management.azure.com";
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS).or_variables("resource-group", &["AZURE_DEFAULTS_GROUP"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let resource = settings.endpoint(Ok(PUBLIC_CLOUD.into()))?.unwrap_or_default();
     let api = settings.api(
         Ok(PUBLIC_CLOUD.into()),

@@ -10,8 +10,9 @@ use cloud::{async_trait, refused, segment, unless_missing};
 use kit::memo::Memo;
 use model::tags::{self, Tags};
 use serde_json::{Value, json};
-use spi::Error;
+use spi::{Class, Error};
 
+use crate::locked_key;
 use crate::properties::{DropletProperties, Reference};
 
 const MAX_USER_DATA: usize = 64 << 10;
@@ -31,6 +32,8 @@ pub(crate) struct Droplets {
     api: Api,
     /// The IDs of SSH keys by name. Keys can be listed only ten times a minute.
     keys: Memo<Value>,
+    /// The ID of the [`locked_key`], or why the account refuses it.
+    locked_key: Memo<Result<Value, String>>,
     /// The ID of the action that creates each Droplet. It outlives a Droplet that fails.
     creations: Memo<u64>,
 }
@@ -40,6 +43,7 @@ impl Droplets {
         Self {
             api,
             keys: Memo::new(Duration::from_secs(300)),
+            locked_key: Memo::new(Duration::from_secs(60)),
             creations: Memo::new(Duration::from_secs(3600)),
         }
     }
@@ -47,6 +51,36 @@ impl Droplets {
     async fn all(&self, list: &Numbered, request: Request) -> Result<Vec<Value>, Error> {
         list.read(&self.api, |page| request.clone().query("per_page", list.size).query("page", page + 1))
             .await
+    }
+
+    pub(crate) async fn sizes(&self) -> Result<Vec<Value>, Error> {
+        self.all(&SIZES, Request::get("/v2/sizes")).await
+    }
+
+    /// It is found by its content, because anyone in the team can give another key its name.
+    async fn register_locked_key(&self) -> Result<Value, Error> {
+        let public_key = locked_key::public_key();
+        let all = self.all(&KEYS, Request::get("/v2/account/keys")).await?;
+        if let Some(key) = all.iter().find(|it| text(&it["public_key"]).starts_with(&public_key)) {
+            return Ok(key["id"].clone());
+        }
+        let key = json!({"name": locked_key::NAME, "public_key": public_key});
+        Ok(self.api.json(Request::post("/v2/account/keys").json(&key)).await?["ssh_key"]["id"].take())
+    }
+
+    /// The inner error is a refusal, as for a token without the scopes for keys. Some images can then still be ordered.
+    async fn locked_key(&self) -> Result<Result<Value, String>, Error> {
+        let fetch = async {
+            match self.register_locked_key().await {
+                Err(error) if error.class == Class::Internal => Ok(Err(error.message)),
+                // No Droplet was ordered, whatever has become of the key.
+                Err(error) if error.class == Class::Unsure => {
+                    Err(Error::new(Class::Unavailable, error.message))
+                }
+                other => other.map(Ok),
+            }
+        };
+        self.locked_key.get_or_fetch("", fetch).await
     }
 
     async fn is_missing(&self, collection: &str, id: &str) -> Result<bool, Error> {
@@ -167,8 +201,23 @@ impl Provider for Droplets {
         for name in &properties.ssh_key_names {
             keys.push(self.key_id(name).await?);
         }
-        let reply =
-            self.api.json(Request::post("/v2/droplets").json(&request(order, &properties, keys)?)).await?;
+        let mut hint = String::new();
+        if keys.is_empty() && properties.ssh_keys.is_empty() {
+            match self.locked_key().await? {
+                Ok(id) => keys.push(id),
+                Err(why) => {
+                    hint = format!(
+                        "; the Droplet has no SSH key, because {why}; give the token the scopes ssh_key:read and ssh_key:create"
+                    );
+                }
+            }
+        }
+        let result =
+            self.api.json(Request::post("/v2/droplets").json(&request(order, &properties, keys)?)).await;
+        let reply = result.map_err(|it| match it.class {
+            Class::Internal => Error::internal(it.message + &hint),
+            _ => it,
+        })?;
         let created = Created::complete(&reply["droplet"]["id"])?;
         if let Some(action) = reply["links"]["actions"][0]["id"].as_u64() {
             self.creations.insert(&created.id, action);

@@ -2,15 +2,19 @@
 //!
 //! The API has no idempotency token, and names can repeat, so the plugin has class C.
 
+mod cluster;
 mod droplets;
+mod locked_key;
 mod properties;
 
 use cloud::auth::Fixed;
 use cloud::json::text;
-use cloud::settings::option;
-use cloud::{Dialect, Profile, Settings};
+use cloud::settings::{Aliases, option};
+use cloud::{Api, Dialect, Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+
+pub use cluster::ClusterBlueprint;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("token", Some("DIGITALOCEAN_TOKEN"), "personal access token"),
@@ -50,10 +54,16 @@ const DIALECT: Dialect = Dialect {
     ..Dialect::new(|reply| Some((text(&reply.body["id"]), reply.body["message"].as_str()?.to_owned())))
 };
 
-fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let variables = ["DIGITALOCEAN_ACCESS_TOKEN", "INFRAKIT_DIGITALOCEAN_ACCESS_TOKEN"];
-    let settings = Settings::new(setup, OPTIONS).or_variables("token", &variables);
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases =
+    &[("token", &["DIGITALOCEAN_ACCESS_TOKEN", "INFRAKIT_DIGITALOCEAN_ACCESS_TOKEN"])];
+
+fn connect(setup: &Setup) -> Result<Api, NotMade> {
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let auth = Fixed::bearer(settings.require("token"));
-    let api = settings.api(Ok("https://api.digitalocean.com".into()), auth, &DIALECT, &PROFILE)?;
-    cloud::plugin(setup, &PROFILE, droplets::Droplets::new(api))
+    settings.api(Ok("https://api.digitalocean.com".into()), auth, &DIALECT, &PROFILE)
+}
+
+fn make(setup: &Setup) -> Result<Plugin, NotMade> {
+    cloud::plugin(setup, &PROFILE, droplets::Droplets::new(connect(setup)?))
 }

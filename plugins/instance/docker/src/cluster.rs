@@ -10,6 +10,7 @@ use std::path::Path;
 use async_trait::async_trait;
 use blueprint::{Blueprint, Cluster, Features, Layout, Machines, NodePool, PluginSettings, wrong};
 use model::objects::cluster::BackupLocation;
+use model::versions::numbers;
 use serde_json::{Value, json};
 use spi::{Error, Setup};
 
@@ -36,7 +37,7 @@ pub struct ClusterBlueprint;
 #[async_trait]
 impl Blueprint for ClusterBlueprint {
     fn features(&self) -> Features {
-        Features { image: true, network: true, ..Features::default() }
+        Features { image: Some(DEFAULT_IMAGE), network: true, ..Features::default() }
     }
 
     fn plugin(&self, _: &str, _: &Cluster) -> Result<PluginSettings, Error> {
@@ -88,7 +89,8 @@ impl Blueprint for ClusterBlueprint {
             .resources
             .insert("network".to_owned(), json!({"plugin": "docker/network", "properties": network}));
         for pool in cluster.pools() {
-            let flavor = if cluster.is_kubernetes() { kubernetes_settings(pool) } else { Value::Null };
+            let flavor =
+                if cluster.is_kubernetes() { kubernetes_settings(cluster, pool) } else { Value::Null };
             let properties = container(name, cluster, pool)?;
             layout.machines.insert(pool.name.clone(), Machines { properties, flavor });
         }
@@ -176,7 +178,7 @@ fn container(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Value, Er
 }
 
 /// Keeps Kubernetes from managing the swap, the disk and the connection table, which are the host's.
-fn kubernetes_settings(pool: &NodePool) -> Value {
+fn kubernetes_settings(cluster: &Cluster, pool: &NodePool) -> Value {
     // That check reads the kernel's configuration from /boot, which a container lacks.
     let registration = json!({"nodeRegistration": {"ignorePreflightErrors": ["SystemVerification"]}});
     let mut kubeadm = json!({
@@ -187,6 +189,10 @@ fn kubernetes_settings(pool: &NodePool) -> Value {
             "evictionHard": {"nodefs.available": "0%", "nodefs.inodesFree": "0%", "imagefs.available": "0%"},
         },
     });
+    // From 1.35, the kubelet refuses a host with cgroup v1. A version that 0.5.0 has installed keeps its template.
+    if cluster.pinned_release().is_some_and(|it| numbers(it) >= vec![1, 35]) {
+        kubeadm["KubeletConfiguration"]["failCgroupV1"] = false.into();
+    }
     if pool.is_control_plane() {
         kubeadm["InitConfiguration"] = registration;
         kubeadm["KubeProxyConfiguration"] = json!({"conntrack": {"maxPerCore": 0}});

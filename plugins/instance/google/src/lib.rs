@@ -9,7 +9,7 @@ mod properties;
 
 use cloud::auth::Session;
 use cloud::google::{Credentials, DIALECT};
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
@@ -35,6 +35,12 @@ const OPTIONS: &[KindOption] = cloud::options![
     option("endpoint", None, "URL of the API [default: https://compute.googleapis.com/compute/v1]"),
 ];
 
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[
+    ("project", &["CLOUDSDK_CORE_PROJECT", "INFRAKIT_GOOGLE_PROJECT"]),
+    ("zone", &["INFRAKIT_GOOGLE_ZONE"]),
+];
+
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "google",
@@ -52,9 +58,7 @@ const PROFILE: Profile = Profile {
 };
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS)
-        .or_variables("project", &["CLOUDSDK_CORE_PROJECT", "INFRAKIT_GOOGLE_PROJECT"])
-        .or_variables("zone", &["INFRAKIT_GOOGLE_ZONE"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let credentials = Credentials { file: settings.get("credentials") };
     let endpoint = Ok("https://compute.googleapis.com/compute/v1".into());
     let api = settings.api(endpoint, Session::new(credentials.clone()), &DIALECT, &PROFILE)?;

@@ -7,7 +7,8 @@ mod service_resources;
 use blueprint::cloud_controller::{self, ServiceResources};
 use blueprint::{
     Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, FIREWALL, Features, KUBERNETES_PORT, LOAD_BALANCER,
-    Layout, Machines, NodePool, PluginSettings, api_ports, async_trait, group_name, reference, wrong,
+    Layout, Machines, NodePool, Offer, PluginSettings, add_fallback_types, api_ports, async_trait,
+    group_name, reference, wrong,
 };
 use cloud::Settings;
 use model::tags::{self, Tags};
@@ -32,8 +33,8 @@ impl Blueprint for ClusterBlueprint {
     fn features(&self) -> Features {
         Features {
             location: Some("nbg1"),
-            machine_type: Some("cx33"),
-            image: true,
+            machine_types: &["cpx22", "cpx32"],
+            image: Some(catalog::DEFAULT_IMAGE),
             network: true,
             firewall: true,
             load_balancer: true,
@@ -61,6 +62,10 @@ impl Blueprint for ClusterBlueprint {
             cloud_controller::record_at_creation(cluster);
         }
         catalog::resolve(&connect(setup)?, cluster).await
+    }
+
+    async fn offers(&self, location: &str, setup: &Setup) -> Result<Vec<Offer>, Error> {
+        catalog::offers(&connect(setup)?, location).await
     }
 
     fn service_resources(
@@ -166,13 +171,7 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
         let what = format!("the Type has the architecture {architecture}");
         return Err(wrong(&pool.path("Architecture"), what, "remove the field, or choose another Type"));
     }
-    if cluster.is_kubernetes() && pool.is_control_plane() && catalog::cores(cluster, pool)? == "1" {
-        return Err(wrong(
-            &pool.path("Type"),
-            "the type has one core, and kubeadm needs two",
-            "choose a larger type",
-        ));
-    }
+    catalog::check_types(cluster, pool)?;
     let id = |resource: &str| reference(name, &format!("{resource}/ID"));
     // The firewalls are part of a server's creation. With a label selector, they would apply some seconds later.
     let mut properties = json!({
@@ -184,6 +183,7 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
         "firewalls": [id(FIREWALL)],
         "ssh_keys": [reference(name, "root-key/Properties/name")],
     });
+    add_fallback_types(&mut properties, pool);
     if pool.is_control_plane() {
         properties["firewalls"] = json!([id(FIREWALL), id(API_FIREWALL)]);
         properties["placement_group"] = id("placement").into();

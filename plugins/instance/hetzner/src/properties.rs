@@ -12,8 +12,12 @@ use spi::Error;
 /// The server to create for each member.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ServerProperties {
-    /// The server type, such as `cx23`.
+    /// The server type, such as `cpx22`.
     pub(crate) server_type: String,
+    /// The server types to order, in this order, when Hetzner refuses `server_type`. They need its architecture. Changing them
+    /// replaces no server.
+    #[serde(default, rename = "FallbackTypes")]
+    pub(crate) fallback_types: Vec<String>,
     /// The name of an image, or the ID of a snapshot as a string.
     pub(crate) image: String,
     /// The location, such as `fsn1`. By default, Hetzner chooses one.
@@ -75,6 +79,13 @@ impl JsonSchema for Id {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({"type": ["integer", "string"], "minimum": 0})
+    }
+}
+
+impl ServerProperties {
+    /// In order of preference.
+    pub(crate) fn types(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.server_type).chain(&self.fallback_types)
     }
 }
 

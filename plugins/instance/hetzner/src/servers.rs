@@ -9,7 +9,7 @@ use cloud::{Created, Machine, Order, Phase, Power, Progress, Provider, Request, 
 use kit::memo::Memo;
 use model::tags::Tags;
 use serde_json::{Value, json};
-use spi::Error;
+use spi::{Class, Error, Shortage};
 
 use crate::labels::{LABELS, listed_tags};
 use crate::project::{PAGE_SIZE, Project, SERVERS, progress};
@@ -22,6 +22,8 @@ const PRIVATE_ADDRESS_TAG: &str = "infrakit.private-address";
 
 /// Longer than any action.
 const ACTION_MEMORY: Duration = Duration::from_secs(3600);
+/// For this long, a sold-out type is ordered only after the other types of its list.
+const SOLD_OUT_MEMORY: Duration = Duration::from_secs(180);
 /// The groups of one `plan` share a check of the token.
 const TOKEN_MEMORY: Duration = Duration::from_secs(60);
 
@@ -30,6 +32,10 @@ pub(crate) struct Servers {
     /// The IDs of the actions that create and delete each server. An action outlives its server.
     creations: Memo<u64>,
     deletions: Memo<u64>,
+    /// The offering of each new server, in case its creation fails later for lack of capacity.
+    ordered: Memo<String>,
+    /// By offering: a type in a location.
+    sold_out: Memo<()>,
     accepted_token: Memo<()>,
 }
 
@@ -65,6 +71,11 @@ fn request(order: &Order) -> Result<Value, Error> {
     })))
 }
 
+/// Whether no server was created, for a reason that another type may not have.
+fn is_refusal(error: &Error) -> bool {
+    error.class == Class::Internal || matches!(error.shortage(), Some(Shortage::Capacity | Shortage::Quota))
+}
+
 fn machine(server: Value) -> Machine {
     let private = items(&server["private_net"]).iter().map(|it| text(&it["ip"]));
     // The API shows the server's IPv6 network, whose first address the standard images use.
@@ -98,8 +109,35 @@ impl Servers {
             project,
             creations: Memo::new(ACTION_MEMORY),
             deletions: Memo::new(ACTION_MEMORY),
+            ordered: Memo::new(ACTION_MEMORY),
+            sold_out: Memo::new(SOLD_OUT_MEMORY),
             accepted_token: Memo::new(TOKEN_MEMORY),
         }
+    }
+
+    async fn order(&self, request: &Value, offering: String) -> Result<Created, Error> {
+        let result = self.project.api.json(Request::post("/servers").json(request)).await;
+        let reply = result.inspect_err(|error| self.note_refusal(&offering, error))?;
+        let created = Created::complete(&reply["server"]["id"])?;
+        if let Some(action) = reply["action"]["id"].as_u64() {
+            self.creations.insert(&created.id, action);
+        }
+        self.ordered.insert(&created.id, offering);
+        Ok(created)
+    }
+
+    fn note_refusal(&self, offering: &str, error: &Error) {
+        if error.shortage() == Some(Shortage::Capacity) {
+            self.sold_out.insert(offering, ());
+        }
+    }
+
+    async fn start_progress(&self, id: &str) -> Result<Progress, Error> {
+        let request = Request::get(format!("/servers/{id}/actions")).query("sort", "id:asc");
+        let actions = array(&self.project.api.json(request).await?, "/actions")?;
+        let has_started =
+            actions.iter().any(|it| it["command"] == "start_server" && it["status"] == "success");
+        Ok(if has_started { Progress::Done } else { progress(&actions) })
     }
 
     /// The progress of a server's action. If its ID is unknown, it is looked for among the project's latest ones with this status.
@@ -148,24 +186,43 @@ impl Provider for Servers {
     }
 
     async fn create(&self, order: &Order) -> Result<Created, Error> {
-        let reply = self.project.api.json(Request::post("/servers").json(&request(order)?)).await?;
-        let created = Created::complete(&reply["server"]["id"])?;
-        if let Some(action) = reply["action"]["id"].as_u64() {
-            self.creations.insert(&created.id, action);
+        let properties: ServerProperties = order.properties()?;
+        let offering = |server_type: &str| format!("{server_type} {}", properties.location);
+        let mut types = Vec::from_iter(properties.types());
+        types.sort_by_key(|it| self.sold_out.get(&offering(it)).is_some());
+        let mut request = request(order)?;
+        let mut refusals = Vec::new();
+        for server_type in &types {
+            request["server_type"] = json!(server_type);
+            match self.order(&request, offering(server_type)).await {
+                // A type can also be withdrawn, or exceed the account's limit of dedicated cores.
+                Err(error) if is_refusal(&error) && !properties.fallback_types.is_empty() => {
+                    refusals.push((server_type, error));
+                }
+                result => return result,
+            }
         }
-        Ok(created)
+        let (example, error) = refusals
+            .into_iter()
+            .min_by_key(|(_, it)| it.shortage().is_none())
+            .expect("there is at least one type");
+        let all = Vec::from_iter(properties.types().map(String::as_str)).join(", ");
+        Err(Error {
+            message: format!("Hetzner refuses each of {all}; for {example}, {}", error.message),
+            ..error
+        })
     }
 
     /// Following every creation's actions would use much of the rate limit, so they are read only for a server that is off or gone.
     async fn outcome(&self, _: &Order, id: &str, machine: Option<&Machine>) -> Result<Progress, Error> {
-        if machine.is_none() {
-            return self.action_progress(id, self.creations.get(id), "error").await;
+        let outcome = match machine {
+            None => self.action_progress(id, self.creations.get(id), "error").await?,
+            Some(_) => self.start_progress(id).await?,
+        };
+        if let (Progress::Failed(error), Some(offering)) = (&outcome, self.ordered.get(id)) {
+            self.note_refusal(&offering, error);
         }
-        let request = Request::get(format!("/servers/{id}/actions")).query("sort", "id:asc");
-        let actions = array(&self.project.api.json(request).await?, "/actions")?;
-        let has_started =
-            actions.iter().any(|it| it["command"] == "start_server" && it["status"] == "success");
-        Ok(if has_started { Progress::Done } else { progress(&actions) })
+        Ok(outcome)
     }
 
     async fn find(&self, order: &Order) -> Result<Option<Machine>, Error> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cloud::{Request, refused, with_timeout};
 use serde_json::Value;
-use spi::Error;
+use spi::{Class, Error};
 
 use crate::project::{IMAGES, LOCATIONS, NETWORKS, Project, SERVER_TYPES};
 use crate::properties::ServerProperties;
@@ -21,7 +21,7 @@ pub(crate) async fn check_token(project: &Project) -> Result<(), Error> {
 }
 
 pub(crate) async fn check_references(project: &Project, properties: &ServerProperties) -> Result<(), Error> {
-    let ServerProperties { image, server_type, location, networks, .. } = properties;
+    let ServerProperties { image, location, networks, .. } = properties;
     let found = project.require("image", IMAGES, image).await?;
     if found["status"] == "unavailable" || found["deleted"].is_string() {
         return Err(refused(
@@ -30,14 +30,29 @@ pub(crate) async fn check_references(project: &Project, properties: &ServerPrope
             "see `hcloud image list`",
         ));
     }
+    // One type is enough, so a group keeps healing after Hetzner has withdrawn its first choice.
+    let mut result = check_type(project, &properties.server_type, location).await;
+    for other in &properties.fallback_types {
+        if result.as_ref().is_err_and(|it| it.class == Class::InvalidSpec) {
+            result = match check_type(project, other, location).await {
+                Err(error) if error.class == Class::InvalidSpec => result,
+                other => other,
+            };
+        }
+    }
+    result?;
+    for (at, id) in networks.iter().enumerate() {
+        project.require(&format!("networks[{at}]"), NETWORKS, &id.0.to_string()).await?;
+    }
+    Ok(())
+}
+
+async fn check_type(project: &Project, server_type: &str, location: &str) -> Result<(), Error> {
     let found = project.require("server_type", SERVER_TYPES, server_type).await?;
     if !location.is_empty() && is_withdrawn(&found, &project.require("location", LOCATIONS, location).await?)
     {
         let what = format!("the server type `{server_type}` is not offered in {location}");
         return Err(refused("server_type", what, "see `hcloud server-type list`"));
-    }
-    for (at, id) in networks.iter().enumerate() {
-        project.require(&format!("networks[{at}]"), NETWORKS, &id.0.to_string()).await?;
     }
     Ok(())
 }

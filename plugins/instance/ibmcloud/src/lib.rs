@@ -7,7 +7,7 @@ mod instances;
 mod properties;
 
 use cloud::auth::{Login, Session, Ticket, exchange, read_file};
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Profile, Request, Settings, async_trait};
 use model::plugin::PluginClass;
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Setup};
@@ -32,6 +32,9 @@ const OPTIONS: &[KindOption] = cloud::options![
         "URL of the token service [default: https://iam.cloud.ibm.com]"
     ),
 ];
+
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[("region", &["IC_REGION"]), ("api-key", &["IC_API_KEY"])];
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -72,9 +75,7 @@ impl Login for Iam {
 }
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS)
-        .or_variables("region", &["IC_REGION"])
-        .or_variables("api-key", &["IC_API_KEY"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let endpoint = settings.region("region")?.map(|it| format!("https://{it}.iaas.cloud.ibm.com/v1"));
     let api = settings.api(endpoint, Session::new(Iam(settings.clone())), &instances::DIALECT, &PROFILE)?;
     cloud::plugin(setup, &PROFILE, instances::Instances::new(api))

@@ -10,7 +10,7 @@ mod references;
 
 use std::time::Duration;
 
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Api, Dialect, Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
@@ -19,6 +19,9 @@ const OPTIONS: &[KindOption] = cloud::options![
     option("endpoint", Some("MAAS_API_URL"), "URL of MAAS, such as http://maas.example:5240/MAAS"),
     option("api-key", Some("MAAS_API_KEY"), "API key, as CONSUMER:TOKEN:SECRET"),
 ];
+
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[("endpoint", &["INFRAKIT_MAAS_URL"]), ("api-key", &["INFRAKIT_MAAS_API_KEY"])];
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -54,9 +57,7 @@ const DIALECT: Dialect = Dialect {
 };
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS)
-        .or_variables("endpoint", &["INFRAKIT_MAAS_URL"])
-        .or_variables("api-key", &["INFRAKIT_MAAS_API_KEY"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let endpoint =
         settings.required_endpoint()?.map(|it| format!("{}/api/2.0", it.trim_end_matches("/api/2.0")));
     let api = Api::new(

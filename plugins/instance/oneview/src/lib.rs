@@ -6,7 +6,7 @@ mod profiles;
 
 use cloud::auth::{Auth, Login, Session, Ticket, exchange};
 use cloud::json::{compact, text};
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Api, Profile, Request, Settings, async_trait};
 use kit::http;
 use model::plugin::PluginClass;
@@ -23,6 +23,14 @@ const OPTIONS: &[KindOption] = cloud::options![
         "login domain (authentication directory) of the user [default: the appliance's default]"
     ),
     option("api-version", Some("ONEVIEWSDK_API_VERSION"), "version of the API [default: 3800]"),
+];
+
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[
+    ("endpoint", &["INFRAKIT_ONEVIEW_OVURL"]),
+    ("username", &["INFRAKIT_ONEVIEW_OVUSER"]),
+    ("password", &["INFRAKIT_ONEVIEW_OVPASS"]),
+    ("ca-file", &["ONEVIEWSDK_SSL_CERTIFICATE"]),
 ];
 
 /// The kind of this plugin.
@@ -72,11 +80,7 @@ impl Auth for Versioned {
 }
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS)
-        .or_variables("endpoint", &["INFRAKIT_ONEVIEW_OVURL"])
-        .or_variables("username", &["INFRAKIT_ONEVIEW_OVUSER"])
-        .or_variables("password", &["INFRAKIT_ONEVIEW_OVPASS"])
-        .or_variables("ca-file", &["ONEVIEWSDK_SSL_CERTIFICATE"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let (endpoint, version) =
         (settings.required_endpoint()?, settings.get("api-version").unwrap_or_else(|| "3800".into()));
     let session = Session::new(Password {

@@ -49,6 +49,11 @@ const CREDENTIALS: [&[&str]; 4] = [
 
 const MAX_FILE: usize = 1 << 20;
 
+/// The variables that can describe a cloud, which are no options.
+pub fn credential_variables() -> Vec<String> {
+    SETTINGS.iter().map(|it| format!("OS_{}", it.to_uppercase())).collect()
+}
+
 /// The settings of one cloud, with those of its `auth` section.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Cloud(BTreeMap<String, String>);

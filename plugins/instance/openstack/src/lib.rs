@@ -15,6 +15,8 @@ use cloud::{Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
 
+pub use config::credential_variables;
+
 const OPTIONS: &[KindOption] = cloud::options![
     option(
         "cloud",

@@ -7,7 +7,7 @@ mod properties;
 
 use cloud::auth::Auth;
 use cloud::json::strings;
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Dialect, Profile, Request, Settings, async_trait};
 use images::Images;
 use images::netboot::{self, Netboot};
@@ -23,6 +23,12 @@ const OPTIONS: &[KindOption] = cloud::options![
     images::IMAGE_DIR,
     images::IMAGE_RETENTION,
     images::IMAGE_SOURCES,
+];
+
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[
+    ("project", &["INFRAKIT_PACKET_PROJECT"]),
+    ("token", &["PACKET_AUTH_TOKEN", "INFRAKIT_PACKET_API_TOKEN"]),
 ];
 
 /// The kind of this plugin.
@@ -64,9 +70,7 @@ impl Auth for Token {
 }
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS)
-        .or_variables("project", &["INFRAKIT_PACKET_PROJECT"])
-        .or_variables("token", &["PACKET_AUTH_TOKEN", "INFRAKIT_PACKET_API_TOKEN"]);
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES);
     let endpoint = settings.get("endpoint").ok_or_else(|| NotMade::Options(CLOSED.into()))?;
     let api = settings.api(Ok(endpoint), Token(settings.require("token")), &DIALECT, &PROFILE)?;
     let images = Images::open(setup, None)?;

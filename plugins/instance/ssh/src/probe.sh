@@ -9,7 +9,7 @@ removed_programs() {
         package=$(dpkg-query -S "*/usr/*bin/$program" 2>/dev/null | cut -d : -f 1 | head -n 1)
         [ -z "$package" ] || had packages "$package" || echo $program
     done
-    for program in /usr/local/bin/kube{adm,let,ctl}; do
+    for program in /usr/local/bin/{kube{adm,let,ctl},containerd}; do
         [ ! -e "$program" ] || cmp -s "$program" "$member/before$program" || echo "${program##*/}"
     done
 }

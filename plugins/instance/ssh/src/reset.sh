@@ -13,13 +13,16 @@ select_part() {
                 /lib/systemd/system/infrakit-backup{.socket,@.service} /etc/systemd/system/sockets.target.wants/infrakit-backup.socket
                 /etc/sudoers.d/infrakit-admin /home/infrakit-admin/.ssh /etc/ssh/sshd_config.d/00-infrakit.conf) ;;
         swarm)
-            units=(infrakit-gpus) packages=(docker.io docker-cli containerd) links='docker_gwbridge'
-            paths=(/etc/docker /etc/infrakit-gpus /etc/systemd/system/docker.service.d) ;;
+            units=(infrakit-gpus infrakit-reconnect) links='docker_gwbridge'
+            packages=(docker.io docker-cli containerd docker-ce docker-ce-cli containerd.io)
+            paths=(/etc/docker /etc/infrakit-gpus /etc/systemd/system/docker.service.d
+                /etc/modules-load.d/swarm.conf /etc/sysctl.d/60-swarm-limits.conf) ;;
         kubernetes)
             units=(kubelet kubernetes-proxy-update kubernetes-proxy) packages=(containerd containernetworking-plugins conntrack haproxy)
             links='cni0|flannel.*|cilium_.*|vxlan.*calico|kube-.*'
             paths=(/etc/{kubernetes,cni,containerd} /opt/cni /var/lib/{kubelet,etcd,cni,infrakit-kubernetes} /var/log/{pods,containers}
-                /run/flannel /usr/local/bin/{kube{adm,let,ctl},.kube{adm,let,ctl}.new} /etc/sysctl.d/zz-kubernetes.conf
+                /run/flannel /usr/local/bin/{kube{adm,let,ctl},.kube{adm,let,ctl}.new} /etc/sysctl.d/{zz-kubernetes,60-kubernetes-limits}.conf
+                /usr/local/bin/{containerd{,-shim-runc-v2},ctr,runc}{,.new} /etc/systemd/system/containerd.service{,.d/kubernetes-runtime.conf}
                 /etc/{modules-load.d,systemd/networkd.conf.d,systemd/system/containerd.service.d}/kubernetes.conf) ;;
     esac
     for unit in "${units[@]}"; do paths+=(/etc/systemd/system/{"$unit".service{,.d},multi-user.target.wants/"$unit".service}); done
@@ -58,7 +61,7 @@ record_baseline() {
         [ ! -e "$path" ] || cp -p --parents "$path" "$before"
     done
     # The programs are large, and are replaced by renaming, so a hard link preserves them.
-    for path in /usr/local/bin/kube{adm,let,ctl}; do
+    for path in /usr/local/bin/{kube{adm,let,ctl},containerd{,-shim-runc-v2},ctr,runc}; do
         [ ! -e "$path" ] || cp -al --parents "$path" "$before" 2>/dev/null || cp -a --parents "$path" "$before"
     done
     list_mounts >"$before/mounts"
@@ -143,7 +146,7 @@ leave_swarm() {
         stop_units docker.socket docker
         remove_new "$root/swarm"
     fi
-    if ! is_purged docker.io; then
+    if ! is_purged docker.io && ! is_purged docker-ce; then
         [ ! -e /etc/docker/infrakit-configured ] || : >"$member/restart-docker"
         had links docker_gwbridge || timeout 60 docker network rm docker_gwbridge 2>/dev/null || :
     else
@@ -177,6 +180,12 @@ leave_kubernetes() {
             $tool-save | grep -vE 'KUBE-|FLANNEL|CILIUM|cali[-:]|dnat name: \\"cbr0\\"' | $tool-restore
         fi
     done
+    # The flavor writes a unit only on a host that has no containerd.
+    copy=/etc/systemd/system/containerd.service
+    if [ -e $copy ] && had roots $copy && ! grep -qzxF $copy "$member/before/paths"; then
+        remove_containerd_state
+        rm -f /etc/systemd/system/multi-user.target.wants/containerd.service
+    fi
     restore "$member"/before/etc/{containerd/{config,certs.d/*/hosts}.toml,modules-load.d/*,systemd/system/kubelet.service.d/*}
     for copy in "$member"/before/usr/local/bin/*; do [[ ! -e $copy && ! -L $copy ]] || replace "$copy" "${copy#"$member/before"}"; done
     # Only the flavor's own changes are undone in these two files: swap that it has commented out, and the Node's name.
@@ -200,7 +209,7 @@ select_packages() {
     local named all others
     purged=()
     has apt-get || return 0
-    list_holds | only_new holds | sed -nE '/^(docker.io|docker-cli|containerd|containerd.io|runc)$/p' | xargs -r apt-mark unhold
+    list_holds | only_new holds | sed -nE '/^(docker.io|docker-cli|docker-ce|docker-ce-cli|containerd|containerd.io|runc)$/p' | xargs -r apt-mark unhold
     mapfile -t named < <(list_packages | only_new packages | grep -xFf <(printf '%s\n' "${packages[@]}"))
     [ ${#named[@]} -gt 0 ] || return 0
     # The boot may have been stopped in the middle of an installation.
@@ -217,13 +226,15 @@ select_packages() {
 
 is_purged() { [[ " ${purged[*]} " = *" $1 "* ]]; }
 
+remove_containerd_state() {
+    stop_units containerd
+    remove_new /run/containerd
+    had data /var/lib/containerd || remove_new /var/lib/containerd
+}
+
 remove_packages() {
     [ ${#purged[@]} -gt 0 ] || return 0
-    if is_purged containerd; then
-        stop_units containerd
-        remove_new /run/containerd
-        had data /var/lib/containerd || remove_new /var/lib/containerd
-    fi
+    if is_purged containerd || is_purged containerd.io; then remove_containerd_state; fi
     # Unlike apt, dpkg never removes a package that depends on these. A purge of docker.io deletes /var/lib/docker, so that is hidden.
     unshare --mount sh -ec '[ ! -d /var/lib/docker ] || mount -rt tmpfs none /var/lib/docker; dpkg --force-remove-reinstreq --purge "$@"' \
         - "${purged[@]}"

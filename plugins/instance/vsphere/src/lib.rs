@@ -11,7 +11,7 @@ mod spec;
 mod xml;
 
 use cloud::auth::Session;
-use cloud::settings::option;
+use cloud::settings::{Aliases, option};
 use cloud::{Api, Profile, Settings};
 use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
@@ -28,6 +28,14 @@ const OPTIONS: &[KindOption] = cloud::options![
     ),
 ];
 
+/// Further environment variables of the options, in order of precedence.
+pub const ALIASES: Aliases = &[
+    ("endpoint", &["INFRAKIT_VSPHERE_VCURL"]),
+    ("datacenter", &["INFRAKIT_VSPHERE_VCDATACENTER"]),
+    ("ca-file", &["GOVC_TLS_CA_CERTS"]),
+    ("insecure", &["GOVC_INSECURE"]),
+];
+
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "vsphere",
@@ -42,12 +50,7 @@ pub const KIND: Kind = Kind {
 const PROFILE: Profile = Profile { can_hide_tags: true, ..Profile::new(PluginClass::B, 5, 5.0, 6) };
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS)
-        .or_variables("endpoint", &["INFRAKIT_VSPHERE_VCURL"])
-        .or_variables("datacenter", &["INFRAKIT_VSPHERE_VCDATACENTER"])
-        .or_variables("ca-file", &["GOVC_TLS_CA_CERTS"])
-        .or_variables("insecure", &["GOVC_INSECURE"])
-        .with_user_of_endpoint();
+    let settings = Settings::new(setup, OPTIONS).with_aliases(ALIASES).with_user_of_endpoint();
     let url = settings.required_endpoint()?.map(|it| format!("{}/sdk", it.trim_end_matches("/sdk")));
     let login = Session::new(soap::Password { url: url.clone(), settings: settings.clone() });
     let api = Api::new(settings.client()?, url, login, &soap::DIALECT, settings.rate(&PROFILE)?);

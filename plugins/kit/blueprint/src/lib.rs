@@ -5,17 +5,19 @@
 #![warn(missing_docs)]
 
 pub mod cloud_controller;
+mod offers;
 mod service_resources;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use model::Description;
-use serde_json::{Map, Value};
+use model::{Description, Template};
+use serde_json::{Map, Value, json};
 use spi::{Error, Location, Setup};
 
 pub use async_trait::async_trait;
 pub use model::objects::cluster::{CONTROL_PLANE, Cluster, ImageSource, NodePool, Orchestrator};
+pub use offers::{Offer, Price, TypeChoice};
 
 /// Every machine and resource of a cluster has this tag, with the cluster's name. It is also the plugin's `namespace`, if it has that option.
 pub const CLUSTER_TAG: &str = "infrakit.part-of";
@@ -65,6 +67,18 @@ pub trait Blueprint: Send + Sync {
         Ok(())
     }
 
+    /// The machine types in a location, or nothing if the provider lists neither their stock nor their prices.
+    async fn offers(&self, _location: &str, _setup: &Setup) -> Result<Vec<Offer>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Which of [`Blueprint::offers`] a pool asks for.
+    fn choice(&self, cluster: &Cluster, pool: &NodePool) -> Option<TypeChoice> {
+        pool.machine_type.as_ref()?;
+        let types = pool.types().map(str::to_owned).collect();
+        Some(TypeChoice { field: pool.path("Type"), types, location: cluster.provider.location.clone()? })
+    }
+
     /// Builds what the machines need on this host, such as an image. It runs before a creation and before an `apply`.
     async fn prepare(&self, _name: &str, _cluster: &Cluster, _setup: &Setup) -> Result<(), Error> {
         Ok(())
@@ -100,10 +114,10 @@ pub trait Blueprint: Send + Sync {
 pub struct Features {
     /// An example of `Provider.Location`, which is then required.
     pub location: Option<&'static str>,
-    /// An example of a pool's `Type`, which is then required.
-    pub machine_type: Option<&'static str>,
-    /// `Image`.
-    pub image: bool,
+    /// The `Type` of a starter. If it has entries, that field is required.
+    pub machine_types: &'static [&'static str],
+    /// The default of `Image`, if that field is supported.
+    pub image: Option<&'static str>,
     /// It creates the machines' network.
     pub network: bool,
     /// It enforces `Access.From`, which is then required, and `Access.PublicPorts`.
@@ -146,6 +160,28 @@ pub struct Layout {
     pub objects: Vec<Value>,
     /// What the operator should know before the creation.
     pub warnings: Vec<String>,
+}
+
+impl Layout {
+    /// Machines in a network that the user has created, with the properties from the file.
+    pub fn in_existing_network(cluster: &Cluster) -> Self {
+        let machines = Machines { properties: json!({}), ..Machines::default() };
+        let warning =
+            "no firewall is created: make sure that only ports 22, 6443 and 7701 are reachable from outside";
+        Self {
+            machines: cluster.pools().map(|it| (it.name.clone(), machines.clone())).collect(),
+            warnings: vec![warning.to_owned()],
+            ..Self::default()
+        }
+    }
+}
+
+/// Adds the later entries of a pool's `Type` to its instance properties. No other property may depend on those entries, so that
+/// changing them replaces no machine.
+pub fn add_fallback_types(properties: &mut Value, pool: &NodePool) {
+    if !pool.fallback_types.is_empty() {
+        properties[Template::FALLBACK_TYPES] = json!(pool.fallback_types);
+    }
 }
 
 /// The machines of one pool.

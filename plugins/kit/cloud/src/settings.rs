@@ -55,6 +55,9 @@ macro_rules! options {
     }};
 }
 
+/// For each key of an option, its further environment variables. A plugin exports these, because a cluster's managers need their values.
+pub type Aliases = &'static [(&'static str, &'static [&'static str])];
+
 /// An environment variable, unless it is empty.
 pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|it| !it.is_empty())
@@ -78,11 +81,14 @@ impl Settings {
         Self { options: setup.options.clone(), known }
     }
 
-    /// Takes an option that is not set from the first of these further variables.
+    /// Takes each option that is not set from the first of its further variables.
     #[must_use]
-    pub fn or_variables(mut self, key: &str, variables: &[&str]) -> Self {
-        if self.get(key).is_none() {
-            self.options.extend(variables.iter().find_map(|it| variable(it)).map(|it| (key.to_owned(), it)));
+    pub fn with_aliases(mut self, aliases: Aliases) -> Self {
+        for (key, variables) in aliases {
+            if self.get(key).is_none() {
+                self.options
+                    .extend(variables.iter().find_map(|it| variable(it)).map(|it| ((*key).to_owned(), it)));
+            }
         }
         self
     }

@@ -90,6 +90,18 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    const IMPAIRED: &str = "impaired: ";
+
+    /// Healthy, but with a fault that an operator should see, and that a replacement would not cure.
+    pub fn impaired(what: &str) -> Self {
+        Self::new(Health::Healthy, format!("{}{what}", Self::IMPAIRED))
+    }
+
+    /// The fault of a verdict that [`Verdict::impaired`] has made.
+    pub fn impairment(&self) -> Option<&str> {
+        self.message.strip_prefix(Self::IMPAIRED).filter(|_| self.health == Health::Healthy)
+    }
+
     /// Of a member that does not lead.
     pub fn new(health: Health, message: String) -> Self {
         Self { health, message, leads: false }

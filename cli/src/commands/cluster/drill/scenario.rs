@@ -127,6 +127,11 @@ impl<'a> Scenario<'a> {
             Step::Restore => self.restore().await,
         }?;
         let groups = self.until_groups("every machine is ready", |it, _| it.is_whole).await;
+        // A creation and a restore have ended with this test.
+        if !matches!(step, Step::Create | Step::Restore) {
+            self.until("a service answers from another node", async |it| it.workload.test_network().await)
+                .await;
+        }
         let since = Instant::now();
         match self.until("the workload runs", async |it| it.workload.lost_writes(since).await).await {
             0 => Ok(outcome + &self.check_volume(&groups).await?),

@@ -12,6 +12,7 @@ use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use crate::commands::cluster::account::Account;
+use crate::commands::cluster::growth;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::report::Failure;
 
@@ -72,6 +73,10 @@ impl<'a> Workload<'a> {
         let result = result.unwrap_or_else(|_| Err(Failure::new(format!("{} does not answer", machine.id))));
         self.machine.replace(result.is_ok().then_some(machine));
         result
+    }
+
+    pub(super) async fn test_network(&self) -> Result<String, Failure> {
+        growth::test_network(self.file, &self.file.logins().remote(&self.machine().await?, None)?).await
     }
 
     /// Runs a command on a worker, through a control-plane machine.

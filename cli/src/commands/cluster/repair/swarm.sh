@@ -49,6 +49,15 @@ remove_other_managers() {
     done
 }
 
+# A worker that someone has joined by hand has no link, and stays.
+remove_deleted_workers() {
+    $is_complete || return 0
+    for it in $(docker node ls -q -f role=worker -f label=infrakit_link); do
+        link=$(docker node inspect --format '{{index .Description.Engine.Labels "infrakit_link"}}' "$it")
+        case " $existing " in *" $link "*) ;; *) within 60 docker node rm --force "$it" ;; esac
+    done
+}
+
 # Prints a line with the address and the label for each label of the former managers' nodes. This node has the address $1.
 manager_labels() {
     own=$(engine '{{.Swarm.NodeID}}')
@@ -156,6 +165,7 @@ restore() { # this machine's address
         restore_through_temporary_engine "$1" "$old"
     fi
     within 60 has_quorum || fail "the restored Swarm has no leader"
+    remove_deleted_workers
     # The backup has the ingress network.
     touch "$boot/ingress" "$boot/step-restored"
 }

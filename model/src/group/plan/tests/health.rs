@@ -256,3 +256,30 @@ fn a_scarce_member_is_not_destroyed_while_the_provider_has_no_successor() {
         assert_eq!(matches!(actions[..], [Action::Destroy { .. }]), !is_scarce, "{actions:?}");
     }
 }
+
+#[test]
+fn a_blocked_machine_keeps_its_address_until_a_successor_serves() {
+    let mut story = Story::of(1);
+    let slot = Slot::Ordinal(0);
+    let block_newest = |story: &mut Story| {
+        let newest =
+            story.group().roster.get(&slot).expect("it is held").instances().last().expect("a member");
+        story.observed.blocked.insert(newest.instance.clone(), (slot.clone(), story.now));
+    };
+    // Without health checks, no member becomes ready.
+    let advance = |story: &mut Story| {
+        for _ in 0..3 {
+            story.look();
+            story.observed.health.clear();
+            story.act();
+        }
+        (story.made, story.provider.len())
+    };
+    assert_eq!(advance(&mut story), (1, 1));
+    block_newest(&mut story);
+    assert_eq!(advance(&mut story), (2, 2));
+    block_newest(&mut story);
+    assert_eq!(advance(&mut story), (3, 2));
+    let story = story.settles();
+    assert_eq!((story.made, story.provider.len()), (3, 1));
+}

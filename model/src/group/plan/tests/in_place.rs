@@ -234,3 +234,22 @@ fn a_successor_that_was_asked_for_is_no_spare() {
     assert_eq!((story.made, story.group().roster.pairs()), (made + 1, 0), "one is made, once");
     assert!(story.group().occupied(&new).is_none());
 }
+
+#[test]
+fn other_fallback_types_replace_no_member_but_another_first_type_does() {
+    let with_types = |properties: &str| {
+        let mut spec = probed("v1", 1, 3);
+        spec.template.instance.properties = Opaque::from_json(properties);
+        spec
+    };
+    for (properties, made) in
+        [(r#"{"type":"a","FallbackTypes":["b"]}"#, 3), (r#"{"type":"b","FallbackTypes":["a"]}"#, 6)]
+    {
+        let mut story = Story::new(with_types(r#"{"type":"a"}"#)).settles();
+        story.commit(with_types(properties));
+        for _ in 0..60 {
+            story.second(&mut |_| 0, 100);
+        }
+        assert_eq!((story.made, story.group().roster.with_template(story.group().target).count()), (made, 3));
+    }
+}

@@ -11,8 +11,9 @@ find_pinned_containerd() {
   exact=$(offered | first_pinned) ||
     refuse "apt has no containerd $pinned (it has: $(offered | xargs)); change Install.ContainerdVersion or apt's sources"
 }
+present_containerd() { containerd --version | cut -d ' ' -f 3 | sed 's/^v//'; }
 check_present_containerd() {
-  present=$(containerd --version | cut -d ' ' -f 3)
+  present=$(present_containerd)
   echo "$present" | first_pinned >/dev/null ||
     refuse "the image has containerd $present, but Install.ContainerdVersion is $pinned; change one of them"
 }
@@ -24,13 +25,16 @@ version_of() {
     kubectl) kubectl version --client ;;
   esac | sed -n '1s/.*\(v1\.[0-9.]*\).*/\1/p'
 }
-# Sets a program's `path` at the mirror, its `key` in the lists of checksums, and what Install.Checksums has `expected` for it.
-locate() {
+find_architecture() {
   case $(uname -m) in
     x86_64) architecture=amd64 ;;
     aarch64) architecture=arm64 ;;
     *) refuse "cannot install Kubernetes on $(uname -m); use an amd64 or arm64 machine" ;;
   esac
+}
+# Sets a program's `path` at the mirror, its `key` in the lists of checksums, and what Install.Checksums has `expected` for it.
+locate() {
+  find_architecture
   key=${version#v}/$architecture/$1 path=$version/bin/linux/$architecture/$1
   expected=$(echo "$checksums" | sed -n "s|^$key ||p")
   [ -z "$checksums" ] || [ -n "$expected" ] || refuse "Install.Checksums has no entry $key; add it"
@@ -39,11 +43,12 @@ is_installed() { # a located program
   has "$1" || return
   if [ -n "$checksums" ]; then [ "$(sum_of "$(command -v "$1")")" = "$expected" ]; else [ "$(version_of "$1")" = "$version" ]; fi
 }
-# A power cut leaves either the whole file or none of it.
-put() { # path, mode
-  mkdir -p "${1%/*}"
-  (umask 077; cat >"$1.new")
-  chmod "${2:-644}" "$1.new"
-  sync "$1.new"
-  mv "$1.new" "$1"
+# Whether Install.Runtime applies. The machine's own containerd stays if it is new enough for this Kubernetes.
+needs_runtime() {
+  [ -n "$containerd" ] || return
+  [ -e $state/installing-runtime ] || ! has containerd || ! printf '%s\n' "$min_containerd" "$(present_containerd)" | sort -VC
+}
+# Prints the HTTP status of a download's first byte. Some mirrors reject HEAD.
+status_of() { # URL, curl's options
+  curl -sLg --connect-timeout 10 -r 0-0 -w '%{http_code}' -o /dev/null "$@" || :
 }

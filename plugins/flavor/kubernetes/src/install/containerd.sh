@@ -2,7 +2,7 @@
 containerd --version
 # Pod networks install their own plugins in /opt/cni/bin, and expect the standard ones there.
 for plugin in /usr/lib/cni/*; do
-  [ ! -f "$plugin" ] || [ -e "/opt/cni/bin/${plugin##*/}" ] || put "/opt/cni/bin/${plugin##*/}" 755 <"$plugin"
+  [ ! -f "$plugin" ] || [ -e "/opt/cni/bin/${plugin##*/}" ] || write_file "/opt/cni/bin/${plugin##*/}" 755 <"$plugin"
 done
 
 config=/etc/containerd/config.toml mark='# Written by InfraKit.'
@@ -15,7 +15,7 @@ else
   directories=$([ ! -e $config.before-infrakit ] || sed -nE '/^\s*\[/q; /^\s*(root|state)\s*=/p' $config.before-infrakit)
   # containerd 1 and 2 both read this format.
   cri='plugins."io.containerd.grpc.v1.cri"'
-  put $config <<END
+  write_file $config <<END
 $mark
 version = 2
 $directories
@@ -36,7 +36,7 @@ printf %s "$registries" | while read -r registry url; do
   # containerd appends /v2 to the path, but a project of Harbor or ECR is below /v2.
   case ${url#*://} in */v2/?*) is_complete=true ;; *) is_complete=false ;; esac
   printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\noverride_path = %s\n' "$url" $is_complete |
-    put "/etc/containerd/certs.d/$registry/hosts.toml" 600
+    write_file "/etc/containerd/certs.d/$registry/hosts.toml" 600
 done
 
 # A proxy's URL may contain a password, and every user can read a unit. CNI plugins inherit these variables, and call the API.
@@ -45,8 +45,8 @@ variable() { [ -z "$2" ] || printf '%s="%s"\n' "$1" "$(printf %s "$2" | sed 's/[
   variable HTTP_PROXY "${http_proxy:-${HTTP_PROXY:-}}"
   variable HTTPS_PROXY "${https_proxy:-${HTTPS_PROXY:-}}"
   [ -z "${http_proxy:-}${HTTP_PROXY:-}${https_proxy:-}${HTTPS_PROXY:-}" ] || variable NO_PROXY "$direct,${no_proxy:-${NO_PROXY:-}}"
-} | put /etc/containerd/proxy.env 600
-printf '[Service]\nEnvironmentFile=-/etc/containerd/proxy.env\n' | put $units/containerd.service.d/kubernetes.conf
+} | write_file /etc/containerd/proxy.env 600
+printf '[Service]\nEnvironmentFile=-/etc/containerd/proxy.env\n' | write_file $units/containerd.service.d/kubernetes.conf
 systemctl daemon-reload
 systemctl -q --no-reload enable containerd.service
 systemctl restart containerd.service || { journalctl -u containerd -n 10 -o cat; exit 1; }

@@ -18,9 +18,9 @@ esac
 
 mkdir -p /etc/kubernetes/manifests
 systemctl cat kubelet.service >/dev/null 2>&1 ||
-  printf '[Unit]\nDescription=Kubernetes node agent\n[Install]\nWantedBy=multi-user.target\n' | put $units/kubelet.service
+  printf '[Unit]\nDescription=Kubernetes node agent\n[Install]\nWantedBy=multi-user.target\n' | write_file $units/kubelet.service
 # This file hides the one of kubeadm's package, which may start another version. kubeadm's flags override `--node-ip`.
-put $units/kubelet.service.d/10-kubeadm.conf <<END
+write_file $units/kubelet.service.d/10-kubeadm.conf <<END
 [Unit]
 Wants=network-online.target
 After=network-online.target containerd.service

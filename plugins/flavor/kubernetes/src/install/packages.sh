@@ -15,17 +15,17 @@ for pair in curl ip:iproute2 modprobe:kmod iptables $programs; do
 done
 [ -e /etc/ssl/certs/ca-certificates.crt ] || ! has apt-get || missing="$missing ca-certificates"
 [ -e /opt/cni/bin/loopback ] || [ -e /usr/lib/cni/loopback ] || missing="$missing containernetworking-plugins"
-has containerd && [ "$(packaged containerd)" != $broken ] || missing="$missing containerd"
+needs_runtime || { has containerd && [ "$(packaged containerd)" != $broken ]; } || missing="$missing containerd"
 # containerd starts no container if the kernel has AppArmor and its parser is missing.
 ! grep -qs Y /sys/module/apparmor/parameters/enabled || [ ! -d /sys/kernel/security/apparmor ] || has apparmor_parser || missing="$missing apparmor"
 
 if [ -n "$missing" ]; then
   has apt-get || refuse "the machine has no apt; add these packages to its image:$missing"
-  echo "$missing" | put $state/installing
+  echo "$missing" | write_file $state/installing
   echo "installing$missing"
   # apt would resolve a conflict, or repair another package's dependencies, by removing the machine's own software.
   export APT_CONFIG=$state/apt.conf
-  echo 'APT::Get::Remove "false";' | put $APT_CONFIG
+  echo 'APT::Get::Remove "false";' | write_file $APT_CONFIG
   if [ -n "$pinned" ] && echo "$missing" | grep -qw containerd; then
     end=$(($(date +%s) + 600))
     # Only a complete update proves that a version does not exist. Without the option, apt ignores network errors.
@@ -40,7 +40,7 @@ if [ -n "$missing" ]; then
   # The local proxy has a unit of its own.
   case $missing in *haproxy*) systemctl -q disable --now haproxy.service ;; esac
 fi
-if [ "$(packaged containerd)" = $broken ]; then
+if [ "$(packaged containerd)" = $broken ] && ! needs_runtime; then
   echo "kubernetes: containerd $broken cannot stop pods; add Ubuntu's updates to apt's sources" >&2
   exit 1
 fi

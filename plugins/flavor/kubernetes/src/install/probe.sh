@@ -1,20 +1,23 @@
 # shellcheck shell=sh disable=SC2154 # common.sh and install.rs set the variables.
 # Fails if the machine could not install these versions after a reset. It writes only to the current directory.
 stays() { case $INFRAKIT_REMOVED_PROGRAMS in *" $1 "*) false ;; *) has "$1" ;; esac; }
+check_download() { # mirror, path, the fields that lead to it
+  # Without curl, which the boot would install, the host has never been a node. Another host answers for the mirror.
+  has curl || return 0
+  status=$(status_of "$1/$2" -m 120 --retry 2)
+  case ${status:=000} in 000 | 4?? | 5??) refuse "cannot download $2 (HTTP status $status); correct $3" ;; esac
+}
 
 for program in kubeadm kubelet kubectl; do
   locate $program
   if stays $program && is_installed $program; then continue; fi
-  # Without curl, which the boot would install, the host has never been a node. Another host answers for the mirror.
-  has curl || continue
-  # Some mirrors reject HEAD.
-  status=$(curl -sLg --connect-timeout 10 -m 120 --retry 2 -r 0-0 -w '%{http_code}' -o /dev/null "$mirror/$path") || status=${status:-000}
-  case $status in
-    000 | 4?? | 5??) refuse "cannot download $path (HTTP status $status); correct Version or Install.Mirror" ;;
-  esac
+  check_download "$mirror" "$path" "Version or Install.Mirror"
 done
 
-if stays containerd; then
+if [ -n "$containerd" ] && { ! stays containerd || needs_runtime; }; then
+  locate_runtime
+  for path in "$containerd_path" "$runc_path"; do check_download "$runtime_mirror" "$path" Install.Runtime; done
+elif stays containerd; then
   [ -z "$pinned" ] || check_present_containerd
 elif has apt-get; then
   mkdir lists

@@ -3,10 +3,10 @@ if ! $allows_swap; then
   [ ! -e /etc/fstab ] || sed -i -E 's/^\s*[^#[:space:]]\S*\s+\S+\s+swap(\s|$)/#&/' /etc/fstab
   ! grep -qs '^/' /proc/swaps || swapoff -a
   # systemd also turns on swap partitions and zram devices that fstab does not list.
-  printf '[Service]\nExecStartPre=-/sbin/swapoff -a\n' | put $units/kubelet.service.d/20-swap.conf
+  printf '[Service]\nExecStartPre=-/sbin/swapoff -a\n' | write_file $units/kubelet.service.d/20-swap.conf
 fi
 
-printf 'overlay\nbr_netfilter\n' | put /etc/modules-load.d/kubernetes.conf
+printf 'overlay\nbr_netfilter\n' | write_file /etc/modules-load.d/kubernetes.conf
 grep -qw overlay /proc/filesystems || modprobe overlay
 [ -d /proc/sys/net/bridge ] || modprobe br_netfilter
 # The last file wins, and hardened images turn forwarding off in 99-sysctl.conf.
@@ -21,8 +21,10 @@ settings=/etc/sysctl.d/zz-kubernetes.conf
     done
     printf 'net.ipv6.conf.%s.forwarding = 1\n' all default ;;
   esac
-} | put $settings
+} | write_file $settings
 /lib/systemd/systemd-sysctl $settings
 
 # When an upgrade restarts systemd-networkd, it would delete the routes and rules of the CNI plugin.
-printf '[Network]\nManageForeignRoutes=no\nManageForeignRoutingPolicyRules=no\n' | put /etc/systemd/networkd.conf.d/kubernetes.conf
+printf '[Network]\nManageForeignRoutes=no\nManageForeignRoutingPolicyRules=no\n' | write_file /etc/systemd/networkd.conf.d/kubernetes.conf
+
+raise_kernel_limits /etc/sysctl.d/60-kubernetes-limits.conf

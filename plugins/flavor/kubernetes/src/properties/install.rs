@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use model::Problem;
 use model::problem::excerpt;
+use model::versions::VERSIONS;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::{Architecture, BootService};
 
 use super::problems::problem;
+use super::runtime::Runtime;
 use crate::version::Version;
 
 const DEFAULT_MIRROR: &str = "https://dl.k8s.io/release";
 pub(crate) const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
-/// The SHA-256 of Kubernetes' own builds, with the keys of `Install.Checksums`.
-pub(crate) const BUILT_IN_CHECKSUMS: &str = include_str!("checksums.txt");
 
 /// Where the machines get Kubernetes and container images.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
@@ -29,13 +29,16 @@ pub(crate) struct Install {
     pub(crate) checksums: BTreeMap<String, String>,
     /// For each container registry, the URL of a mirror that containerd tries first.
     pub(crate) registry_mirrors: BTreeMap<String, String>,
-    /// The version of containerd, such as `"1.7"` or `1.7.24`. A machine that cannot get it fails its boot. By default, the version in
-    /// the image, or else the distribution's current one.
+    /// The version of the distribution's containerd, such as `"1.7"` or `1.7.24`. A machine that cannot get it fails its boot. By
+    /// default, the version in the image, or else the distribution's current one.
     pub(crate) containerd_version: Option<String>,
+    /// The releases of containerd and runc to install from their makers, in place of the distribution's packages. A machine keeps a
+    /// containerd that it has already, unless that is too old for its Kubernetes.
+    pub(crate) runtime: Option<Runtime>,
 }
 
 /// `infrakit validate` sees the reference to a secret, and a plan sees its value.
-fn is_url(text: &str) -> bool {
+pub(super) fn is_url(text: &str) -> bool {
     let is_plain = text.chars().all(|it| it.is_ascii_graphic() && !"\"\\?#".contains(it));
     is_plain
         && text
@@ -55,6 +58,10 @@ impl Install {
         self.mirror.as_deref().unwrap_or(DEFAULT_MIRROR).trim_end_matches('/')
     }
 
+    pub(crate) fn has_default_mirror(&self) -> bool {
+        self.mirror() == DEFAULT_MIRROR
+    }
+
     pub(super) fn problems(&self, version: Option<Version>, service: Option<&BootService>) -> Vec<Problem> {
         if *self == Self::default() {
             return Vec::new();
@@ -71,6 +78,11 @@ impl Install {
         if self.containerd_version.as_ref().is_some_and(|it| !it.split('.').all(is_number)) {
             let remedy = "write numbers and dots, such as 1.7.24";
             problems.push(problem("Install.ContainerdVersion", "this is not a version", remedy));
+        }
+        problems.extend(self.runtime.iter().flat_map(|it| it.problems(service.architecture)));
+        if self.runtime.is_some() && self.containerd_version.is_some() {
+            let what = "this field selects the distribution's package, which Install.Runtime replaces";
+            problems.push(problem("Install.ContainerdVersion", what, "remove one of them"));
         }
         let bad_url = |path| {
             problem(path, "this is not the URL of a mirror", "write an http or https URL without a query")
@@ -101,7 +113,12 @@ impl Install {
     /// A warning if the machines may have to take the checksums from the mirror.
     pub(super) fn unpinned(&self, version: Version, service: &BootService) -> Option<Problem> {
         let is_built_in = |it: &Architecture| {
-            BUILT_IN_CHECKSUMS.contains(&format!("1.{}.{}/{}/", version.minor, version.patch, it.as_str()))
+            VERSIONS.checksums.contains_key(&format!(
+                "1.{}.{}/{}/kubeadm",
+                version.minor,
+                version.patch,
+                it.as_str()
+            ))
         };
         let candidates = service.architecture.as_ref().map_or(Architecture::ALL, std::slice::from_ref);
         let missing = candidates.iter().find(|it| self.checksums.is_empty() && !is_built_in(it))?.as_str();
@@ -109,6 +126,22 @@ impl Install {
             "InfraKit has no checksums for {version} on {missing}, so such machines trust the mirror that they download Kubernetes from"
         );
         Some(problem("Version", what, "set Install.Checksums"))
+    }
+
+    /// A warning if the distribution's containerd is probably too old.
+    pub(super) fn old_containerd(&self, version: Version) -> Option<Problem> {
+        let components = VERSIONS.components(&version.to_string());
+        if components.min_containerd.is_empty() || self.runtime.is_some() || self.containerd_version.is_some()
+        {
+            return None;
+        }
+        let what = format!(
+            "Kubernetes {version} needs containerd {}, which Debian does not have",
+            components.min_containerd
+        );
+        let remedy =
+            format!("set it to {{Containerd: {}, Runc: {}}}", components.containerd, components.runc);
+        Some(problem("Install.Runtime", what, remedy))
     }
 
     fn checksum_problems(&self) -> Vec<Problem> {

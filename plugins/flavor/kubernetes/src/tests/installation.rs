@@ -4,10 +4,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use kit::boot::{step_name, steps_of};
+use model::versions::VERSIONS;
 use sha2::{Digest, Sha256};
 
 use super::*;
-use crate::properties::BUILT_IN_CHECKSUMS;
 
 const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 const PROGRAM: &str = "#!/bin/sh\necho v1.34.3; echo ${7:-default}/pause:3";
@@ -90,8 +90,7 @@ impl Worker {
 
 #[tokio::test]
 async fn only_boot_service_adds_steps_and_only_the_last_has_keys() {
-    let named =
-        "install packages, prepare the system, install Kubernetes, configure containerd, kubeadm init";
+    let named = "check the download sites, install packages, prepare the system, install Kubernetes, configure containerd, kubeadm init";
     for (changes, names) in [(json!({}), ""), (json!({"BootService": {}}), named)] {
         let init =
             Managers::new().prepare(Role::ControlPlane, ADDRESSES[0], "a", changes).await.unwrap().init;
@@ -136,7 +135,8 @@ async fn a_program_with_another_checksum_is_not_installed() {
 
 #[test]
 fn the_built_in_checksums_cover_the_example_on_both_architectures() {
-    let all: Value = BUILT_IN_CHECKSUMS.lines().map(|it| it.split_once(' ').unwrap()).collect();
+    let all: Value =
+        VERSIONS.checksums.clone().into_iter().filter(|(key, _)| key.contains("/kube")).collect();
     for architecture in ["amd64", "arm64"] {
         let changes = json!({"BootService": {"Architecture": architecture}, "Install": {"Checksums": all}});
         Properties::read(&properties(changes)).unwrap();
@@ -226,8 +226,61 @@ async fn a_prepared_image_must_have_the_pinned_containerd() {
         }
         match worker.run("install packages") {
             Ok(()) => assert!(matches, "{version}"),
-            Err(error) => assert!(!matches && error.contains("has containerd v1.7.24"), "{error}"),
+            Err(error) => assert!(!matches && error.contains("has containerd 1.7.24"), "{error}"),
         }
+    }
+}
+
+#[tokio::test]
+async fn the_pinned_runtime_is_verified_and_replaces_only_a_containerd_that_is_too_old() {
+    let source = tempfile::tempdir().unwrap();
+    let pack = "mkdir bin; for it in containerd containerd-shim-runc-v2 ctr; do echo $it >bin/$it; done; tar -cz bin";
+    let archive = Command::new("sh").args(["-c", pack]).current_dir(&source).output().unwrap().stdout;
+    let archive_sum = data_encoding::HEXLOWER.encode(&Sha256::digest(&archive));
+    for (minimum, runc, expected) in
+        [("''", "runc", Ok("")), ("2.2", "runc", Ok("ctr\n")), ("2.2", "forged", Err(()))]
+    {
+        let sums = json!({"2.9.0/amd64/containerd": archive_sum, "1.9.0/amd64/runc": sum("runc")});
+        let runtime = json!({"Containerd": "2.9.0", "Runc": "1.9.0", "Mirror": "https://mirror.test", "Checksums": sums});
+        let mut worker = Worker::new(json!({"Install": {"Runtime": runtime}})).await;
+        worker.init = worker.init.replace("min_containerd=''", &format!("min_containerd={minimum}"));
+        let path =
+            "mirror/containerd/containerd/releases/download/v2.9.0/containerd-2.9.0-linux-amd64.tar.gz";
+        worker.write(path, "");
+        std::fs::write(worker.root.path().join(path), &archive).unwrap();
+        worker.write("mirror/opencontainers/runc/releases/download/v1.9.0/runc.amd64", runc);
+        let result =
+            worker.run("install containerd").map_err(|it| assert!(it.contains("has the SHA-256"), "{it}"));
+        assert_eq!(result.map(|()| worker.read("usr/local/bin/ctr")).as_deref().map_err(|_| ()), expected);
+        let unit = worker.read("etc/systemd/system/containerd.service.d/kubernetes-runtime.conf");
+        assert_eq!(unit.contains("/usr/local/bin/containerd"), expected == Ok("ctr\n"));
+    }
+}
+
+#[tokio::test]
+async fn only_a_repeated_403_of_a_download_site_fails_the_address_check() {
+    let changes = json!({"BootService": {}});
+    let init = Managers::new().prepare(Role::ControlPlane, ADDRESSES[0], "a", changes).await.unwrap().init;
+    let step = steps_of(&init).unwrap()[0];
+    for (statuses, refusal) in [
+        ("echo 200", None),
+        ("echo 000", None),
+        ("echo 503", None),
+        ("[ -e seen ] && echo 200 || { : >seen; echo 403; }", None),
+        ("echo 403", Some("set Install.Mirror")),
+        (
+            "case $* in *registry.k8s.io*) echo 403 ;; *) echo 200 ;; esac",
+            Some("set Install.RegistryMirrors"),
+        ),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let stand_ins =
+            format!("sleep() {{ :; }}; timeout() {{ :; }}; kubelet() {{ :; }}; curl() {{ {statuses}; }}");
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &format!("{stand_ins}\n{step}")]).env_clear().env("PATH", "/usr/bin:/bin");
+        let output = shell.current_dir(&directory).output().unwrap();
+        assert_eq!(output.status.success(), refusal.is_none(), "{statuses}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(refusal.unwrap_or_default()), "{statuses}");
     }
 }
 
@@ -240,6 +293,15 @@ fn unusable_sources_are_refused() {
         (json!({"BootService": {}, "Install": pinned, "Version": "1.34.4"}), "for 1.34.4/amd64/kubeadm"),
         (json!({"BootService": {"Architecture": "arm64"}, "Install": pinned}), "for 1.34.3/arm64/kubeadm"),
         (with(json!({"ContainerdVersion": "1.*"})), "not a version"),
+        (with(json!({"Runtime": {"Containerd": "2.3", "Runc": "1.4.3"}})), "not a release"),
+        (
+            with(json!({"Runtime": {"Containerd": "2.3.99", "Runc": "1.4.3"}})),
+            "no checksum for 2.3.99/amd64/containerd",
+        ),
+        (
+            with(json!({"Runtime": {"Containerd": "2.3.4", "Runc": "1.4.3"}, "ContainerdVersion": "2"})),
+            "remove one",
+        ),
         (with(json!({"Mirror": "mirror.test"})), "not the URL"),
         (with(json!({"Mirror": "http://mirror.test"})), "cannot be verified without checksums"),
         (with(json!({"Checksums": {"kubeadm": sum("")}})), "does not name a program"),

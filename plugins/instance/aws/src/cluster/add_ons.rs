@@ -1,7 +1,8 @@
 //! AWS's cloud controller and the CSI driver for EBS.
 
+use blueprint::Cluster;
 use blueprint::cloud_controller::{AddOns, Program, volume_tags};
-use blueprint::{Cluster, Orchestrator};
+use model::versions::VERSIONS;
 use serde_json::{Value, json};
 
 const DRIVER: &str = "public.ecr.aws/ebs-csi-driver/aws-ebs-csi-driver:v1.53.0";
@@ -14,23 +15,6 @@ pub(super) fn cluster_tag(name: &str) -> String {
     format!("kubernetes.io/cluster/infrakit-{name}")
 }
 
-/// The controller has a release for each minor version of Kubernetes.
-fn controller_version(cluster: &Cluster) -> &'static str {
-    let minor = match &cluster.orchestrator {
-        Orchestrator::Kubernetes { version, .. } => {
-            version.split('.').nth(1).and_then(|it| it.parse::<u32>().ok())
-        }
-        Orchestrator::Swarm { .. } => None,
-    };
-    match minor.unwrap_or_default() {
-        ..=31 => "v1.31.1",
-        32 => "v1.32.0",
-        33 => "v1.33.0",
-        34 => "v1.34.0",
-        35.. => "v1.35.0",
-    }
-}
-
 pub(super) fn of(name: &str, cluster: &Cluster) -> Value {
     const ENDPOINT: &str = "--endpoint=$(CSI_ENDPOINT)";
     let program = |image, arguments| Program {
@@ -38,8 +22,8 @@ pub(super) fn of(name: &str, cluster: &Cluster) -> Value {
         arguments,
         environment: json!({"AWS_REGION": cluster.provider.location}),
     };
-    let controller =
-        format!("registry.k8s.io/provider-aws/cloud-controller-manager:{}", controller_version(cluster));
+    let version = &VERSIONS.components(cluster.kubernetes_version().unwrap_or_default()).aws_controller;
+    let controller = format!("registry.k8s.io/provider-aws/cloud-controller-manager:{version}");
     AddOns {
         controller: program(
             controller.as_str(),

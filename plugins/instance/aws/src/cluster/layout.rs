@@ -228,6 +228,7 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
     if pool.is_control_plane() {
         properties["RunInstancesInput"]["IamInstanceProfile"] = json!({"Name": id("profile")});
     }
+    blueprint::add_fallback_types(&mut properties, pool);
     if pool.is_spot {
         properties["Spot"] = json!({"FallbackToOnDemand": false});
     }

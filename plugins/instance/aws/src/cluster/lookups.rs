@@ -7,7 +7,7 @@ use blueprint::{Cluster, NodePool, wrong};
 use serde_json::{Value, json};
 use spi::Error;
 
-use super::pins::{self, Pins, ZONES, image_key, image_name, machine_type, type_key};
+use super::pins::{self, Pins, ZONES, image_key, image_name, key_of_type, machine_type, type_key};
 use crate::api::Api;
 use crate::errors::Failure;
 use crate::images::ImageLookup;
@@ -22,6 +22,7 @@ pub(super) async fn resolve(api: &Api, region: &str, cluster: &Cluster) -> Resul
     lookups.pin_types(cluster).await?;
     for pool in cluster.pools() {
         lookups.pin_image(pool).await?;
+        lookups.pin_fallback_types(cluster, pool).await?;
     }
     Ok(lookups.pins)
 }
@@ -43,7 +44,7 @@ impl Lookups<'_> {
         };
         let mut offers = Vec::new();
         for pool in &pools {
-            let architecture = self.architecture(cluster, pool).await?;
+            let architecture = self.architecture(cluster, pool, machine_type(pool)).await?;
             self.pins.insert(type_key(pool, "architecture"), architecture.to_owned());
             offers.push(self.zones_offering(pool).await?);
         }
@@ -56,6 +57,23 @@ impl Lookups<'_> {
                 return Err(wrong(&pool.path("Type"), what, "choose another type"));
             }
             self.pins.insert(type_key(pool, "zones"), own.join(","));
+        }
+        Ok(())
+    }
+
+    /// They do not affect the choice of zones. In a zone that lacks one of them, a launch tries the next.
+    async fn pin_fallback_types(&mut self, cluster: &Cluster, pool: &NodePool) -> Result<(), Error> {
+        for name in &pool.fallback_types {
+            let key = key_of_type(name, "architecture");
+            if !self.pins.contains_key(&key) {
+                let architecture = self.architecture(cluster, pool, name).await?;
+                self.pins.insert(key.clone(), architecture.to_owned());
+            }
+            let first = pins::get(&self.pins, &type_key(pool, "architecture"))?;
+            if self.pins[&key] != first {
+                let what = format!("`{name}` does not have the architecture of the first type, {first}");
+                return Err(wrong(&pool.path("Type"), what, "list only types of one architecture"));
+            }
         }
         Ok(())
     }
@@ -80,8 +98,12 @@ impl Lookups<'_> {
         }
     }
 
-    async fn architecture(&self, cluster: &Cluster, pool: &NodePool) -> Result<&'static str, Error> {
-        let name = machine_type(pool);
+    async fn architecture(
+        &self,
+        cluster: &Cluster,
+        pool: &NodePool,
+        name: &str,
+    ) -> Result<&'static str, Error> {
         let refuse = |what: &str| {
             wrong(&pool.path("Type"), format!("`{name}` {what}"), "choose a type such as t3.medium")
         };

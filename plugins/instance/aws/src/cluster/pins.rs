@@ -10,17 +10,24 @@ pub(super) type Pins = BTreeMap<String, String>;
 /// The zones of the subnets, in the order of their ranges, with commas between them.
 pub(super) const ZONES: &str = "aws.zones";
 
+pub(super) const DEFAULT_IMAGE: &str = "debian-13";
+
 pub(super) fn machine_type(pool: &NodePool) -> &str {
     pool.machine_type.as_deref().unwrap_or_default()
 }
 
 pub(super) fn image_name(pool: &NodePool) -> &str {
-    pool.image.as_deref().unwrap_or("debian-13")
+    pool.image.as_deref().unwrap_or(DEFAULT_IMAGE)
 }
 
 /// `field` is `architecture`, or `zones` for the cluster's zones that offer the type.
 pub(super) fn type_key(pool: &NodePool, field: &str) -> String {
-    format!("aws.type.{}.{field}", machine_type(pool))
+    key_of_type(machine_type(pool), field)
+}
+
+/// A fallback type has only the field `architecture`.
+pub(super) fn key_of_type(name: &str, field: &str) -> String {
+    format!("aws.type.{name}.{field}")
 }
 
 /// `field` is `id`, or the `device` or `size` of the root disk.

@@ -46,6 +46,7 @@ impl<'a> Offering<'a> {
         };
         let mut types: Vec<Option<&str>> = launch.instance_types.iter().map(|it| Some(it.as_str())).collect();
         types.resize(types.len().max(1), None);
+        types.extend(launch.fallback_types.iter().map(|it| Some(it.as_str())));
         markets
             .iter()
             .flat_map(|spot| {

@@ -41,6 +41,8 @@ pub(crate) struct InstanceProperties {
     /// EC2 instance types, in order of preference. The next type is used while AWS has no capacity for the previous one. Replaces
     /// `RunInstancesInput.InstanceType`.
     instance_types: Option<Vec<String>>,
+    /// Further instance types, which are tried after those. Changing them replaces no instance.
+    fallback_types: Vec<String>,
     /// Creates spot instances, which AWS may take away with two minutes of notice. Write `{}` for the defaults.
     spot: Option<Spot>,
     /// Existing EBS volumes to attach to the instance, each as `{VolumeId, Device}`. For groups with several members, use the
@@ -70,6 +72,7 @@ pub(crate) struct Launch {
     pub(super) tags: Tags,
     pub(super) subnets: Vec<String>,
     pub(super) instance_types: Vec<String>,
+    pub(super) fallback_types: Vec<String>,
     /// The properties that those two came from.
     pub(super) subnets_path: String,
     pub(super) instance_types_path: String,
@@ -97,6 +100,7 @@ impl Launch {
         let instance_type = (path, "InstanceType", take(&mut input, "InstanceType"));
         let (instance_types, instance_types_path) =
             alternatives("InstanceTypes", written.instance_types, instance_type, &mut problems);
+        let fallback_types = written.fallback_types;
         let volume = |(at, it): (usize, Map<String, Value>)| {
             let path = format!("AttachVolumeInputs[{at}]");
             let mut it = shapes::normalize("ec2:AttachVolume", &it.into(), &path, &mut problems);
@@ -113,6 +117,7 @@ impl Launch {
             tags,
             subnets,
             instance_types,
+            fallback_types,
             subnets_path,
             instance_types_path,
             spot,

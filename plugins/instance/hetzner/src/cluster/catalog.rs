@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use blueprint::{Cluster, NodePool, wrong};
+use blueprint::{Cluster, NodePool, Offer, Price, wrong};
+use cloud::Request;
 use cloud::json::{items, text};
 use serde_json::Value;
 use spi::Error;
 
 use crate::project::{IMAGES, LOCATIONS, Project, SERVER_TYPES};
 
-const DEFAULT_IMAGE: &str = "debian-13";
+pub(super) const DEFAULT_IMAGE: &str = "debian-13";
 const DEFAULT_IMAGE_KEY: &str = "hetzner.default-image";
 
 fn location(cluster: &Cluster) -> &str {
@@ -20,8 +21,8 @@ fn zone_key(cluster: &Cluster) -> String {
     format!("hetzner.network-zone.{}", location(cluster))
 }
 
-fn type_key(fact: &str, pool: &NodePool) -> String {
-    format!("hetzner.{fact}.{}", pool.machine_type.as_deref().unwrap_or_default())
+fn type_key(fact: &str, server_type: &str) -> String {
+    format!("hetzner.{fact}.{server_type}")
 }
 
 fn image_name<'a>(cluster: &'a Cluster, pool: &'a NodePool) -> Result<&'a str, Error> {
@@ -47,11 +48,26 @@ pub(super) fn network_zone(cluster: &Cluster) -> Result<&str, Error> {
 
 /// `amd64` or `arm64`.
 pub(super) fn architecture<'a>(cluster: &'a Cluster, pool: &NodePool) -> Result<&'a str, Error> {
-    stored(cluster, &type_key("architecture", pool))
+    stored(cluster, &type_key("architecture", pool.machine_type.as_deref().unwrap_or_default()))
 }
 
-pub(super) fn cores<'a>(cluster: &'a Cluster, pool: &NodePool) -> Result<&'a str, Error> {
-    stored(cluster, &type_key("cores", pool))
+/// Checks that each of a pool's types can run its machines.
+pub(super) fn check_types(cluster: &Cluster, pool: &NodePool) -> Result<(), Error> {
+    let first = architecture(cluster, pool)?;
+    for name in pool.types() {
+        if stored(cluster, &type_key("architecture", name))? != first {
+            let what = format!("`{name}` does not have the architecture of the first type, {first}");
+            return Err(wrong(&pool.path("Type"), what, "list only types of one architecture"));
+        }
+        if cluster.is_kubernetes()
+            && pool.is_control_plane()
+            && stored(cluster, &type_key("cores", name))? == "1"
+        {
+            let what = format!("`{name}` has one core, and kubeadm needs two");
+            return Err(wrong(&pool.path("Type"), what, "choose a larger type"));
+        }
+    }
+    Ok(())
 }
 
 /// The ID of a pool's image. A system image keeps its ID for the life of its release, so a renewal has no newer one to look up.
@@ -70,13 +86,16 @@ pub(super) async fn resolve(project: &Project, cluster: &mut Cluster) -> Result<
     }
     let (pools, mut types) = (Vec::from_iter(cluster.pools().cloned()), Vec::new());
     for pool in &pools {
-        if architecture(cluster, pool).is_err() {
+        for name in pool.types() {
+            if cluster.resolved.contains_key(&type_key("architecture", name)) {
+                continue;
+            }
             if types.is_empty() {
                 types = project.list(SERVER_TYPES, &[]).await?;
             }
-            let found = find_type(&types, location(cluster), pool)?;
-            cluster.resolved.insert(type_key("architecture", pool), architecture_of(found).to_owned());
-            cluster.resolved.insert(type_key("cores", pool), text(&found["cores"]));
+            let found = find_type(&types, location(cluster), pool, name)?;
+            cluster.resolved.insert(type_key("architecture", name), architecture_of(found).to_owned());
+            cluster.resolved.insert(type_key("cores", name), text(&found["cores"]));
         }
         if image(cluster, pool).is_err() {
             let (key, id) = (image_key(cluster, pool)?, find_image(project, cluster, pool).await?);
@@ -84,6 +103,30 @@ pub(super) async fn resolve(project: &Project, cluster: &mut Cluster) -> Result<
         }
     }
     Ok(())
+}
+
+/// The types that are offered in a location and not deprecated there.
+pub(super) async fn offers(project: &Project, location: &str) -> Result<Vec<Offer>, Error> {
+    let (types, pricing) =
+        tokio::join!(project.list(SERVER_TYPES, &[]), project.api.json(Request::get("/pricing")));
+    // Only this list has the account's currency. The stock is useful without it.
+    let currency = pricing.ok().and_then(|it| it["pricing"]["currency"].as_str().map(str::to_owned));
+    let offer = |kind: &Value| {
+        let here = items(&kind["locations"])
+            .iter()
+            .find(|it| it["name"] == location && it["deprecation"].is_null())?;
+        let price = items(&kind["prices"]).iter().find(|it| it["location"] == location);
+        let amount = price.and_then(|it| text(&it["price_monthly"]["net"]).parse().ok());
+        Some(Offer {
+            name: text(&kind["name"]),
+            architecture: architecture_of(kind),
+            cores: kind["cores"].as_u64().unwrap_or_default(),
+            memory: kind["memory"].as_f64().unwrap_or_default(),
+            is_in_stock: here["available"] != false,
+            monthly: amount.zip(currency.clone()).map(|(amount, currency)| Price { amount, currency }),
+        })
+    };
+    Ok(types?.iter().filter_map(offer).collect())
 }
 
 fn architecture_of(item: &Value) -> &'static str {
@@ -96,8 +139,7 @@ fn choices<'a>(all: impl IntoIterator<Item = &'a Value>) -> String {
 }
 
 /// A deprecated type is refused even while it can be ordered, because its machines could soon not be replaced.
-fn find_type<'a>(all: &'a [Value], location: &str, pool: &NodePool) -> Result<&'a Value, Error> {
-    let name = pool.machine_type.as_deref().unwrap_or_default();
+fn find_type<'a>(all: &'a [Value], location: &str, pool: &NodePool, name: &str) -> Result<&'a Value, Error> {
     let offer = |kind: &'a Value| items(&kind["locations"]).iter().find(|it| it["name"] == location);
     let is_offered = |kind: &'a Value| offer(kind).is_some_and(|it| it["deprecation"].is_null());
     let what = match all.iter().find(|it| it["name"] == name) {

@@ -2,7 +2,7 @@
 # Adapts the image's services to a container.
 set -eu
 units=/etc/systemd/system
-put() { install -D -m "${2:-644}" /dev/stdin "$1"; }
+put() { mkdir -p "${1%/*}" && cat >"$1" && chmod "${2:-644}" "$1"; }
 
 # These units would manage the host's kernel, disks or terminals, or the network that Docker has configured.
 for unit in systemd-binfmt.service proc-sys-fs-binfmt_misc.automount proc-sys-fs-binfmt_misc.mount systemd-modules-load.service \

@@ -3,7 +3,7 @@
 set -eu
 export DEBIAN_FRONTEND=noninteractive
 # The build uses the host's network, so no package may start its service.
-printf '#!/bin/sh\nexit 101\n' | install /dev/stdin /usr/sbin/policy-rc.d
+printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d
 apt-get -qq update -o APT::Update::Error-Mode=any
 if [ "$1" = kubernetes ]; then
     set -- conntrack containernetworking-plugins haproxy

@@ -27,8 +27,8 @@ sed "s/^nameserver 127.0.0.11/nameserver $address/" /etc/resolv.conf | cover /et
 # The socket's owner and mode are the host's, so the plugins join its group.
 if [ -S /run/provider.sock ]; then
     getent group host-docker >/dev/null || groupadd --non-unique --gid "$(stat -c %g /run/provider.sock)" host-docker
-    printf '[Service]\nSupplementaryGroups=host-docker\n' |
-        install -D -m 644 /dev/stdin /etc/systemd/system/infrakit-plugins.service.d/host-docker.conf
+    mkdir -p /etc/systemd/system/infrakit-plugins.service.d
+    printf '[Service]\nSupplementaryGroups=host-docker\n' >/etc/systemd/system/infrakit-plugins.service.d/host-docker.conf
 fi
 
 # The container has its own cgroup namespace, so only its own subtree becomes writable.
