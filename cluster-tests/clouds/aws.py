@@ -53,6 +53,11 @@ NEW_IDS = {
     "CreateSubnet": ("subnetId", "InvalidSubnetID.NotFound"),
     "CreateSecurityGroup": ("groupId", "InvalidGroup.NotFound"),
 }
+FREE_PLAN_TYPES = ("t3.micro", "t3.small", "t4g.micro", "t4g.small", "c7i-flex.large", "m7i-flex.large")
+FREE_PLAN_REFUSAL = (
+    "The specified instance type is not eligible for Free Tier. For a list of Free Tier instance types, "
+    "run 'describe-instance-types' with the filter 'free-tier-eligible=true'."
+)
 
 
 def error(status, code, message):
@@ -70,7 +75,8 @@ class Aws(Layer):
         # unavailable: patterns of offerings without capacity. quota: an instance type without quota, or True for all. stopping:
         # stopped instances are listed as still stopping. propagation: the seconds for which the IDs of a new network are unknown.
         # profile_lag: the seconds for which launches are refused, from the first that names an instance profile.
-        self.faults.update(unavailable=[], quota=False, stopping=False, propagation=0, profile_lag=0)
+        # free_plan: only the types of the Free plan can be launched.
+        self.faults.update(free_plan=False, unavailable=[], quota=False, stopping=False, propagation=0, profile_lag=0)
         self.new_ids, self.profiles = {}, {}
         self.moto = free_port()
         ThreadedMotoServer("127.0.0.1", self.moto, verbose=False).start()
@@ -237,6 +243,8 @@ class Aws(Layer):
         offering = f"{params.get('InstanceMarketOptions.MarketType', 'on-demand')} {params.get('InstanceType')} {zone}"
         if len(user_data) > 16384:
             return error(400, "InvalidParameterValue", "User data is limited to 16384 bytes")
+        if self.faults["free_plan"] and params.get("InstanceType") not in FREE_PLAN_TYPES:
+            return error(400, "InvalidParameterCombination", FREE_PLAN_REFUSAL)
         if self.faults["quota"] in (True, params.get("InstanceType")):
             return error(400, "VcpuLimitExceeded", "You have requested more vCPU capacity than your current vCPU limit allows.")
         if any(re.search(pattern, offering) for pattern in self.faults["unavailable"]):

@@ -5,6 +5,7 @@ from lab import until
 from plugin import PluginError
 from pydo import Client
 from test_contract import failure
+from test_hetzner_clusters import Operator
 
 FRONT = DigitalOcean
 
@@ -12,7 +13,7 @@ FRONT = DigitalOcean
 def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
     client, plain = Client(front.secret, endpoint=front.url), {"enforce_https": False}
     # As Docker's InfraKit stored tags.
-    body = front.properties() | {"name": "old", "tags": ["infrakit::group:web", "infrakit::config_hash:abc", "infrakit-logical-id:a"]}
+    body = front.properties() | {"name": "old", "ssh_keys": [5], "tags": ["infrakit::group:web", "infrakit::config_hash:abc", "infrakit-logical-id:a"]}
     number = client.droplets.create(body, **plain)["droplet"]["id"]
     assert plugin.wait_for(str(number))["Tags"] == {"infrakit.group": "web", "infrakit.config_hash": "abc", "infrakit.logical_id": "a"}
     client.tags.create({"name": "a:b"}, **plain)
@@ -68,3 +69,29 @@ def test_a_new_process_reports_a_failed_creation(front, plugin):
 
 def test_valid_values_that_are_not_listed_are_accepted(front, plugin):
     plugin.call("Validate", Properties=front.properties() | {"region": "nyc", "size": "gpu-h100x8-640gb-contracted"})
+
+
+def test_a_droplet_without_a_key_gets_one_that_nobody_has(front, plugin):
+    front.ssh_keys[0]["name"] = "infrakit-no-password"
+    plugin.provision()
+    plugin.restart()
+    plugin.provision("token-2", {"image": "ubuntu-24-04-x64"})
+    assert [it.document["ssh_keys"] for it in front.cloud.own()] == [[6], [6]]
+    assert (len(front.ssh_keys), front.mailed) == (2, [])
+
+
+def test_a_token_without_the_scopes_for_keys_orders_what_it_can(front, plugin):
+    front.has_key_scopes = False
+    assert "give the token the scopes" in str(failure(plugin.provision))
+    plugin.provision("token-2", {"image": "ubuntu-24-04-x64"})
+
+
+@pytest.mark.parametrize("variable", ["DIGITALOCEAN_TOKEN", "DIGITALOCEAN_ACCESS_TOKEN", "INFRAKIT_DIGITALOCEAN_ACCESS_TOKEN"])
+def test_the_starter_has_a_price_and_its_managers_get_the_token_under_any_name(front, variable):
+    operator = Operator(front)
+    token = operator.environment.pop("DIGITALOCEAN_TOKEN")
+    operator.environment |= {"INFRAKIT_DIGITALOCEAN_ACCESS_TOKEN": "outranked", variable: token, "DIGITALOCEAN_API_URL": front.url}
+    operator.run("init", "--force", "--provider=digitalocean", "--flavor=swarm", f"--ssh-key={operator.key}.pub")
+    assert "120.00 USD a month" in operator.run("create", "--dry-run")
+    rendered = operator.run("render")
+    assert "secret://cluster.variable.DIGITALOCEAN_TOKEN" in rendered and "ACCESS_TOKEN" not in rendered

@@ -12,9 +12,9 @@ FRONT = Hetzner
 def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
     servers = Client(front.secret, api_endpoint=f"{front.url}/v1").servers
     front.cloud.add_foreign(60)
-    server = servers.create("a", ServerType(name="cx23"), Image(name="debian-12"), labels={"infrakit.group": "web"}).server
+    server = servers.create("a", ServerType(name="cpx22"), Image(name="debian-12"), labels={"infrakit.group": "web"}).server
     with pytest.raises(APIException, match="uniqueness_error"):
-        servers.create("a", ServerType(name="cx23"), Image(name="debian-12"))
+        servers.create("a", ServerType(name="cpx22"), Image(name="debian-12"))
     assert len(servers.get_all()) == 61
     assert plugin.wait_for(str(server.id))["Properties"]["Addresses"] == [server.private_net[0].ip, "2001:db8::1"]
     plugin.call("Label", Instance=str(server.id), Labels={"ip": "::1"})
@@ -55,3 +55,24 @@ def test_refusals_keep_their_reasons(front, plugin):
     details = {"fields": [{"name": "ssh_keys", "messages": ["is unknown"]}]}
     front.cloud.faults.gateway = (422, {"error": {"code": "invalid_input", "message": "invalid input", "details": details}})
     assert "invalid input (ssh_keys: is unknown)" in str(failure(plugin.provision, "token-2"))
+
+
+def test_a_sold_out_type_falls_back_and_is_not_ordered_again_for_a_while(front, plugin):
+    types = {"server_type": "cx23", "FallbackTypes": ["cx33", "cpx22", "cpx32"]}
+    for token in "token-1", "token-2":
+        plugin.provision(token, types)
+    assert [it.json["server_type"] for it in front.changes()] == ["cx23", "cx33", "cpx22", "cpx22"]
+    # A new process does not know what is sold out, and must still find the server of its token.
+    plugin.restart()
+    plugin.provision("token-1", types)
+    assert len(front.cloud.own()) == 2
+    front.sold_out |= {"cpx22", "cpx32"}
+    assert "(out of capacity" in str(failure(plugin.provision, "token-3", types))
+
+
+def test_a_type_that_fails_late_for_lack_of_capacity_is_avoided(front, plugin):
+    front.cloud.faults.late = ("capacity",)
+    assert plugin.create(properties={"FallbackTypes": ["cpx32"]})["Status"] == "Failed"
+    front.cloud.faults.late = ()
+    plugin.create("token-2", properties={"FallbackTypes": ["cpx32"]})
+    assert [it.document["server_type"] for it in front.cloud.own()] == ["cpx32"]

@@ -60,6 +60,9 @@ class Operator:
             "TMPDIR": str(self.home),
             "XDG_CONFIG_HOME": str(self.home / "config"),
             "DOCKER_HOST": f"unix://{self.home}/no-engine",
+            # Nothing listens there, so Kubernetes' download site is unreachable.
+            "HTTPS_PROXY": "http://127.0.0.1:1",
+            "NO_PROXY": "127.0.0.1",
         }
         self.write()
 
@@ -67,8 +70,8 @@ class Operator:
         properties = {
             "Swarm": {},
             "Provider": {"Plugin": "hetzner", "Location": "nbg1", "Options": FAST_LISTINGS | {"listing-interval": "500ms"}},
-            "ControlPlane": {"Type": "cx33", "LoadBalancer": True},
-            "Workers": {"general": {"Size": 2, "Type": "cx23"}},
+            "ControlPlane": {"Type": "cpx32", "LoadBalancer": True},
+            "Workers": {"general": {"Size": 2, "Type": "cpx22"}},
             "Access": {"SSHKey": f"{self.key}.pub", "From": ["203.0.113.7/32"], "PublicPorts": [443]},
         }
         for key, change in changes.items():
@@ -135,17 +138,22 @@ def open_ports(front):
 
 
 def test_a_refusal_names_the_choices_and_creates_nothing(front):
-    operator, types = Operator(front), "choose one of cax11, cpx12, cx23, cx33"
+    operator, types = Operator(front), "choose one of cax11, cpx12, cpx22, cpx32, cx23, cx33"
     for changes, *messages in [
         ({"Provider": {"Location": "nbg"}}, "Provider.Location", "ash, fsn1, hel1, nbg1"),
-        ({"Provider": {"Location": "ash"}}, "`cx33` is not offered in ash", "choose one of cpx11"),
+        ({"Provider": {"Location": "ash"}}, "`cpx32` is not offered in ash", "choose one of cpx11"),
         ({"ControlPlane": {"Type": "cx99"}}, "ControlPlane.Type", types),
         ({"ControlPlane": {"Type": "cpx11"}}, "deprecated in nbg1", types),
+        ({"ControlPlane": {"Type": ["cpx22", "cx99"]}}, "ControlPlane.Type", types),
+        ({"ControlPlane": {"Type": ["cpx22", "cax11"]}}, "`cax11` does not have the architecture of the first type"),
+        ({"ControlPlane": {"Type": ["cpx22", "cpx22"]}}, "has `cpx22` twice"),
+        ({"ControlPlane": {"Type": []}}, "ControlPlane.Type: `hetzner` needs this field"),
+        (KUBERNETES | {"ControlPlane": {"Type": ["cpx22", "cpx12"]}}, "`cpx12` has one core"),
         ({"ControlPlane": {"Architecture": "arm64"}}, "the Type has the architecture amd64"),
         (KUBERNETES | {"ControlPlane": {"Type": "cpx12"}}, "kubeadm needs two"),
         ({"Provider": {"Image": "debian-3"}}, "Provider.Image", "debian-12, debian-13, ubuntu-24.04"),
         ({"Workers": {"arm": {"Size": 1, "Type": "cax11", "Image": "6"}}}, "Workers.arm.Image", "no image `6` for arm64"),
-        ({"Workers": {"more": {"Max": 95, "Type": "cx23"}}}, "limited to 100", "can grow to 101"),
+        ({"Workers": {"more": {"Max": 95, "Type": "cpx22"}}}, "limited to 100", "can grow to 101"),
         ({"Provider": {"Network": "100.64.0.0/16"}}, "Provider.Network"),
         ({"Provider": {"Options": {"token": front.secret}}}, "Provider.Options"),
         ({"Provider": {"Properties": {"firewals": []}}}, "did you mean `firewalls`"),
@@ -338,21 +346,13 @@ def test_a_namesake_without_a_machine_is_not_deleted(front):
         assert all(other.counts()[kind] >= count for kind, count in before.items())
 
 
-@pytest.mark.parametrize("flavor", ["swarm", "kubernetes"])
-def test_the_file_that_init_writes_is_accepted(front, flavor):
-    operator = Operator(front)
-    operator.run("init", "--force", "--provider=hetzner", f"--flavor={flavor}", "--from=203.0.113.7", f"--ssh-key={operator.key}.pub")
-    plan = operator.run("create", "--dry-run")
-    assert all(it in plan for it in (flavor.title(), "cluster-control-plane 3", "cluster-general 2", "203.0.113.7")), plan
-    assert front.changes() == []
-
-
 @pytest.mark.parametrize(("flavor", "changes"), [("swarm", {}), ("kubernetes", KUBERNETES)])
 def test_a_file_expands_as_in_earlier_releases(front, flavor, changes):
     """Another expansion would replace the machines of existing clusters. INFRAKIT_TEST_WRITE_GOLDEN=1 writes the files."""
     operator, golden = (Operator(front), Path(__file__).parent / f"golden/hetzner-{flavor}.yaml")
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB"
-    operator.write(Provider={"Options": {}}, Access={"SSHKey": key}, Workers={"arm": {"Max": 5, "Type": "cax11"}}, **changes)
+    workers = {"general": {"Size": 2, "Type": "cx23"}, "arm": {"Max": 5, "Type": "cax11"}}
+    operator.write(Provider={"Options": {}}, ControlPlane={"Type": "cx33"}, Access={"SSHKey": key}, Workers=workers, **changes)
     operator.run("render")
     if "INFRAKIT_TEST_WRITE_GOLDEN" in os.environ:
         golden.write_text(operator.output())

@@ -67,7 +67,7 @@ def test_a_cluster_can_opt_out(front):
 
 
 def test_a_maximum_age_changes_no_image(front):
-    operator, pool = Operator(front), {"Size": 1, "Type": "cx23", "MaxAge": "30d"}
+    operator, pool = Operator(front), {"Size": 1, "Type": "cpx22", "MaxAge": "30d"}
     operator.write(Workers={"general": pool, "snapshot": pool | {"Image": "6"}})
     operator.run("render")
     groups = [it for it in yaml.safe_load_all(operator.output()) if it["kind"] == "group"]

@@ -1,5 +1,7 @@
 """Hetzner's networks, firewalls, volumes and load balancers, as resources and for ingresses."""
 
+import os
+import subprocess
 import json
 import time
 
@@ -280,7 +282,7 @@ def test_frequent_callers_cause_ever_fewer_requests(front):
 def site(image="debian-12", size=20):
     network = {"network": "@depend('network/ID')@", "services": [], "label_selector": ""}
     changes = {"network": {}, "firewall": {}, "volume": {"size": size}, "load-balancer": network}
-    server = {"server_type": "cx23", "image": image} | {f"{it}s": [f"@depend('base/{it}/ID')@"] for it in ("network", "firewall")}
+    server = {"server_type": "cpx22", "image": image} | {f"{it}s": [f"@depend('base/{it}/ID')@"] for it in ("network", "firewall")}
     group = {"Allocation": {"Size": 1}, "Instance": {"Plugin": "hetzner", "Properties": server}, "Flavor": {"Plugin": "vanilla"}}
     entry = {"L4Plugin": "hetzner/@depend('base/load-balancer/ID')@", "Routes": [ROUTE], "Backends": {"Groups": ["group/web"]}}
     resources = {kind: {"plugin": f"hetzner/{kind}", "properties": PROPERTIES[kind] | it} for kind, it in changes.items()}
@@ -306,3 +308,13 @@ def test_managers_roll_a_group_behind_an_ingress_and_repair_drift(front):
         assert balancer["targets"] == [{"type": "server", "server": {"id": 2}, "use_private_ip": True}]
         steps = [it.path.split("/")[-1] for it in front.changes() if "target" in it.path or it.method == "DELETE"]
         assert steps == ["add_target", "remove_target", "1"]
+
+
+def test_the_vendors_command_line_sees_the_stock_and_the_refusal(front, tmp_path):
+    def hcloud(*arguments):
+        environment = front.environment() | {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}
+        done = subprocess.run(["hcloud", *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False)
+        return done.stdout + done.stderr
+
+    assert "19.5" in hcloud("server-type", "describe", "cpx22", "--output=json")
+    assert "error during placement (resource_unavailable" in hcloud("server", "create", "--name=a", "--type=cx33", "--image=3", "--location=nbg1")

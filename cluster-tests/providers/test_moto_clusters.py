@@ -127,7 +127,7 @@ def account(moto):
             account.control("image", image=image, owner_id=owner, name=name, architecture=architecture)
         before = account.inventory()
         yield account
-        account.control("faults", propagation=0, profile_lag=0, hang=[])
+        account.control("faults", propagation=0, profile_lag=0, hang=[], free_plan=False)
         account.write()
         account.run("delete", "--yes")
         assert account.inventory() == before
@@ -150,6 +150,19 @@ def test_an_empty_account_gets_a_seed_although_new_ids_are_unknown_at_first(acco
     before = account.inventory()
     assert "Connection refused" in account.run("create", "--yes", "--timeout", "10s", succeeds=False)
     assert account.inventory() == before
+
+
+def test_the_starters_types_get_a_seed_on_the_free_plan(account):
+    account.control("faults", free_plan=True)
+    account.run("init", "--force", "--provider=aws", "--flavor=swarm", "--from=203.0.113.7")
+    account.write(ControlPlane=yaml.safe_load(account.file.read_text())["properties"]["ControlPlane"])
+    assert account.create_seed()["InstanceType"] == "c7i-flex.large"
+
+
+def test_a_type_outside_the_free_plan_ends_the_creation(account):
+    account.control("faults", free_plan=True)
+    error = account.run("create", "--yes", succeeds=False).partition("error: ")[2]
+    assert "m7i-flex.large" in error and "ControlPlane.Type" in error, error
 
 
 def test_refusals_create_nothing(account):

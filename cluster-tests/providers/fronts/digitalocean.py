@@ -11,12 +11,18 @@ STATUS = {"starting": "new", "running": "active", "stopping": "active", "stopped
 ERRORS = {
     "missing": (404, "not_found", None),
     "invalid": (422, "unprocessable_entity", None),
+    "forbidden": (403, "forbidden", "You are not authorized to perform this operation"),
     "conflict": (422, "unprocessable_entity", "Droplet already has a pending event."),
     "quota": (422, "unprocessable_entity", "creating this/these droplet(s) will exceed your droplet limit"),
     "capacity": (422, "unprocessable_entity", "Size is not available in this region."),
     "throttled": (429, "too_many_requests", None),
     "unauthorized": (401, "Unauthorized", None),
 }
+REGIONS = ["fra1", "nyc3"]
+SIZES = [
+    {"slug": f"s-{cores}vcpu-{memory}gb", "available": True, "regions": REGIONS, "vcpus": cores, "memory": memory * 1024, "price_monthly": price}
+    for cores, memory, price in [(1, 1, 6), (2, 2, 18), (2, 4, 24)]
+]
 
 
 class DigitalOcean(Front):
@@ -30,6 +36,10 @@ class DigitalOcean(Front):
         self.tags = {}
         # The Droplet of each creation's action, and the Droplets that stay visible after their end.
         self.actions, self.archive = {}, {}
+        self.ssh_keys = [{"id": 5, "name": "ops", "public_key": "ssh-ed25519 A"}]
+        self.has_key_scopes = True
+        # The Droplets whose root password DigitalOcean has sent by mail.
+        self.mailed = []
 
     def properties(self):
         return {"region": "fra1", "size": "s-1vcpu-1gb", "image": "debian-12-x64"}
@@ -54,6 +64,10 @@ class DigitalOcean(Front):
 
     def check_requests(self, requests):
         schemas.check_openapi("digitalocean/openapi.json", requests)
+
+    def is_change(self, request):
+        """The tests of all providers count the changes of machines."""
+        return super().is_change(request) and request.path != "/v2/account/keys"
 
     def is_listing(self, request):
         return request.query.get("type") == "gpus" and "name" not in request.query
@@ -101,12 +115,24 @@ class DigitalOcean(Front):
 
     @route("GET", "/v2/account/keys")
     def keys(self, _):
-        return {"ssh_keys": [{"id": 5, "name": "ops", "public_key": "ssh-ed25519 A"}], "meta": {"total": 1}}
+        if not self.has_key_scopes:
+            raise Refusal("forbidden")
+        return {"ssh_keys": self.ssh_keys, "meta": {"total": len(self.ssh_keys)}}
+
+    @route("POST", "/v2/account/keys")
+    def add_key(self, request):
+        key = request.json | {"id": 5 + len(self.ssh_keys)}
+        check(all(it["public_key"] != key["public_key"] for it in self.ssh_keys), "SSH Key is already in use on your account")
+        self.ssh_keys.append(key)
+        return Reply(201, {"ssh_key": key})
 
     @route("POST", "/v2/droplets")
     def create(self, request):
         self.cloud.refuse_if_short("quota", "capacity")
         body = request.json
+        if not body.get("ssh_keys"):
+            check(str(body["image"]).startswith("ubuntu-"), "The image for this droplet does not use root passwords, please use an SSH key.")
+            self.mailed.append(body["name"])
         machine = self.cloud.add(body["name"], body, [self.tag(it) for it in body.get("tags", [])], body.get("user_data"))
         self.actions[machine.number] = machine
         return Reply(202, {"droplet": self.shown(machine), "links": {"actions": [{"id": machine.number, "rel": "create"}]}})
@@ -180,8 +206,8 @@ class DigitalOcean(Front):
 
     @route("GET", "/v2/(regions|sizes)")
     def catalog(self, _, kind):
-        slugs = ["fra1", "nyc3"] if kind == "regions" else ["s-1vcpu-1gb", "s-2vcpu-2gb"]
-        return {kind: [{"slug": it, "available": True} for it in slugs], "meta": {"total": 2}}
+        items = [{"slug": it, "available": True} for it in REGIONS] if kind == "regions" else SIZES
+        return {kind: items, "meta": {"total": len(items)}}
 
     @route("DELETE", "/v2/volumes/([^/]+)")
     @route("DELETE", r"/v2/droplets/(\d+)/destroy_with_associated_resources/dangerous")

@@ -7,6 +7,8 @@ import schemas
 from cloud import Refusal
 from front import Front, Reply, check, route
 
+from .hetzner_catalog import SOLD_OUT
+
 STATUS = {"starting": "initializing", "running": "running", "stopping": "stopping", "stopped": "off"}
 ERRORS = {
     "missing": (404, "not_found"),
@@ -44,13 +46,15 @@ class Hetzner(Front):
         super().__init__(*args)
         # The command and the server of each action.
         self.actions = []
+        self.sold_out = set(SOLD_OUT)
 
     def properties(self):
-        return {"server_type": "cx23", "image": "debian-12"}
+        return {"server_type": "cpx22", "image": "debian-12"}
 
     def all_properties(self):
         return {
             "location": "fsn1",
+            "FallbackTypes": ["cpx32"],
             "name_prefix": "a",
             "ssh_keys": ["ops"],
             "networks": [1],
@@ -119,6 +123,8 @@ class Hetzner(Front):
     def create(self, request):
         self.cloud.refuse_if_short("quota", "capacity")
         body = request.json
+        if body["server_type"] in self.sold_out:
+            raise Refusal("capacity", "error during placement")
         if self.cloud.named(body["name"]):
             raise Refusal("conflict", "server name is already used")
         machine = self.cloud.add(body["name"], body, valid(body.get("labels", {})), body.get("user_data"))

@@ -1,7 +1,9 @@
-"""What Hetzner Cloud offers: locations, server types and images."""
+"""What Hetzner Cloud offers: locations, server types and images. The prices are examples."""
 
 CREATED = "2026-01-01T00:00:00Z"
 DEPRECATION = {"announced": "2025-10-16T06:00:00Z", "unavailable_after": CREATED}
+# These are listed, and not deprecated.
+SOLD_OUT = ("cx23", "cx33", "cax11")
 EUROPE = ("fsn1", "nbg1", "hel1")
 
 LOCATIONS = [
@@ -11,14 +13,17 @@ LOCATIONS = [
 ]
 
 
-def server_type(number, name, cores, memory, architecture="x86", offered=EUROPE, withdrawn=()):
+def server_type(number, name, cores, memory, monthly, architecture="x86", offered=EUROPE, withdrawn=()):
     locations = [
         {"id": it["id"], "name": it["name"], "deprecation": DEPRECATION if it["name"] in withdrawn else None}
         | dict.fromkeys(["available", "recommended"], it["name"] in offered)
         for it in LOCATIONS
         if it["name"] in (*offered, *withdrawn)
     ]
-    fixed = {"cpu_type": "shared", "deprecated": False, "description": name, "disk": 40, "prices": [], "storage_type": "local"}
+    amounts = {"price_monthly": monthly, "price_hourly": monthly / 624, "price_per_tb_traffic": 1}
+    price = {key: {"net": f"{it:.10f}", "gross": f"{it * 1.19:.10f}"} for key, it in amounts.items()} | {"included_traffic": 1 << 40}
+    prices = [price | {"location": it} for it in offered]
+    fixed = {"cpu_type": "shared", "deprecated": False, "description": name, "disk": 40, "prices": prices, "storage_type": "local"}
     return fixed | {"id": number, "name": name, "cores": cores, "memory": memory, "architecture": architecture, "locations": locations}
 
 
@@ -33,11 +38,13 @@ def image(number, name, architecture):
 CATALOG = {
     "locations": LOCATIONS,
     "server_types": [
-        server_type(1, "cx23", 2, 4),
-        server_type(2, "cx33", 4, 8),
-        server_type(3, "cax11", 2, 4, "arm"),
-        server_type(4, "cpx11", 2, 2, offered=["ash"], withdrawn=EUROPE),
-        server_type(5, "cpx12", 1, 2),
+        server_type(1, "cx23", 2, 4, 5.5),
+        server_type(2, "cx33", 4, 8, 8.5),
+        server_type(3, "cax11", 2, 4, 6, "arm"),
+        server_type(4, "cpx11", 2, 2, 17.5, offered=["ash"], withdrawn=EUROPE),
+        server_type(5, "cpx12", 1, 2, 11.5),
+        server_type(6, "cpx22", 2, 4, 19.5),
+        server_type(7, "cpx32", 4, 8, 35.5),
     ],
     "images": [
         image(1, "debian-12", "x86"),

@@ -133,7 +133,9 @@ class HetznerProject(Hetzner):
         for_servers = [it for it in requests if re.match("/v1/(servers|actions)", it.path)]
         if any(it.body for it in for_servers):
             super().check_requests(for_servers)
-        schemas.check_openapi("hetzner/openapi-resources.json", [it for it in requests if it not in for_servers], "/v1")
+        # The description lacks the list of prices.
+        others = [it for it in requests if it not in for_servers and it.path != "/v1/pricing"]
+        schemas.check_openapi("hetzner/openapi-resources.json", others, "/v1")
         document = schemas.load("hetzner/openapi-resources.json")
         shown = {name: [self.view(name, it) for it in items.values()] for name, items in self.resources.items()}
         for name, items in (shown | {it: CATALOG[it] for it in ("locations", "server_types", "images")}).items():
@@ -242,10 +244,19 @@ class HetznerProject(Hetzner):
 
     @route("GET", rf"/v1/({'|'.join(CATALOG)})(?:/(\d+))?")
     def reference(self, request, kind, number):
+        items = [self.with_stock(it) for it in CATALOG[kind]] if kind == "server_types" else CATALOG[kind]
         if not number:
-            return page_of(kind, CATALOG[kind], request.query)
-        refuse_if(all(it["id"] != int(number) for it in CATALOG[kind]), "missing")
-        return {kind[:-1]: pick(CATALOG[kind], number, kind)}
+            return page_of(kind, items, request.query)
+        refuse_if(all(it["id"] != int(number) for it in items), "missing")
+        return {kind[:-1]: pick(items, number, kind)}
+
+    def with_stock(self, kind):
+        flags = dict.fromkeys(["available", "recommended"], False) if kind["name"] in self.sold_out else {}
+        return kind | {"locations": [it | flags for it in kind["locations"]]}
+
+    @route("GET", "/v1/pricing")
+    def pricing(self, _):
+        return {"pricing": {"currency": "EUR", "vat_rate": "19.000000"}}
 
     @route("GET", r"/v1(?:/firewalls|/volumes|/load_balancers)?/actions/(\d+)")
     def action(self, request, number):
