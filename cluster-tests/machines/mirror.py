@@ -16,6 +16,9 @@ class Files(SimpleHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def send_head(self):
+        blocked = STATE / "blocked-addresses"
+        if self.headers["Host"] in ("dl.k8s.io", "registry.k8s.io") and blocked.exists() and self.client_address[0] in blocked.read_text().split():
+            return self.send_error(403)
         return self.send_error(503) if (STATE / "mirror-is-down").exists() else super().send_head()
 
     def translate_path(self, path):

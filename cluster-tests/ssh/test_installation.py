@@ -15,16 +15,17 @@ PLUGINS = Path(__file__).parents[2] / "plugins"
 
 def step(files, **variables):
     values = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
-    text = values + "".join((PLUGINS / it).read_text() for it in ["kit/src/boot/apt.sh", *files])
+    text = values + "".join((PLUGINS / it).read_text() for it in [*(f"kit/src/boot/{it}.sh" for it in ("apt", "write_file", "kernel_limits")), *files])
     return f"INFRAKIT_BOOT_DIR=/var/lib/infrakit-boot sh -c {shlex.quote(text)} >/run/step.log 2>&1 || {{ tail -n 5 /run/step.log >&2; exit 1; }}"
 
 
 def docker_step(config=None):
-    return step(["flavor/swarm/src/install.sh"], version="", sources="", config=json.dumps(config) if config else "", default_config="{}")
+    config = json.dumps(config) if config else ""
+    return step(["flavor/swarm/src/install.sh"], package="docker.io", version="", sources="", config=config, default_config="{}")
 
 
 def kubernetes_step(name, **variables):
-    return step([f"flavor/kubernetes/src/install/{it}.sh" for it in ("common", name)], **variables)
+    return step([f"flavor/kubernetes/src/install/{it}.sh" for it in ("common", "download", name)], containerd="", **variables)
 
 
 def packages_step(pinned=""):

@@ -74,6 +74,11 @@ suite_clusters() {
     cluster_trials digitalocean swarm 1+1 create access delete
 }
 
+suite_first_run() {
+    cluster_trials hetzner swarm 1+1 sold-out lost-overlay delete
+    cluster_trials hetzner kubernetes 1+1 blocked-addresses delete
+}
+
 suite_cluster_trials() {
     cluster_trials hetzner swarm 1+1 bad-seed kills
     cluster_trials aws swarm 1+0 kills
@@ -142,4 +147,25 @@ END
     docker_host_state | diff <(echo "$before") - || fail "the drill has changed this host"
     rmdir "$directory/backups"
     rm -r "$directory"
+}
+
+# Tries a cluster on emulated machines with Debian's own kernel. With INFRAKIT_BENCH_KEEP, the machines stay.
+vm_trials() ( # Debian's release, flavor, number of workers
+    export DEBIAN=$1 VMS=$cache/vms-$1 CLOUD=infrakit-vms-$2 SLOW=${SLOW:-3}
+    vms=cluster-tests/vms/vms
+    cluster-tests/vms/build
+    $vms down
+    [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$vms down' EXIT
+    $vms up
+    PYTHONPATH=cluster-tests/machines python3 -B cluster-tests/vms/trials.py "${@:2}"
+)
+
+suite_vms_debian_13() {
+    vm_trials trixie swarm 1
+    vm_trials trixie kubernetes 0
+}
+
+suite_vms_debian_12() {
+    vm_trials bookworm swarm 1
+    vm_trials bookworm kubernetes 0
 }

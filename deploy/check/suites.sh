@@ -16,7 +16,7 @@ suite lint              cargo   'shellcheck python3-venv' 'cargo-deny linters'
 suite doctests          cargo
 suite simulation        sim
 suite tests             rust    'faketime bsdutils openssh-client'
-suite cloud-plugins     scripts 'python3-venv openssl openssh-client' vendor-sdks
+suite cloud-plugins     scripts 'python3-venv openssl openssh-client hcloud-cli' vendor-sdks
 suite released          scripts 'python3-venv openssh-client faketime iproute2' vendor-sdks
 suite docs              scripts python3-venv vendor-sdks
 suite installer         scripts 'python3-venv openssl xz-utils' vendor-sdks
@@ -62,9 +62,13 @@ suite ssh               all "$LAB_PACKAGES openssh-client" 'moto lab vendor-sdks
 
 CLUSTER_PACKAGES="$LAB_PACKAGES openssh-client nftables docker.io"
 suite clusters          all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite first-run         all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-data      all "$CLUSTER_PACKAGES git" 'moto lab vendor-sdks releases'
 suite cluster-disasters all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-trials    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-upkeep    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite drills            all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+VM_PACKAGES="$LAB_PACKAGES openssh-client mmdebstrap libfaketime e2fsprogs"
+suite vms-debian-13     all "$VM_PACKAGES" 'moto lab qemu'
+suite vms-debian-12     all "$VM_PACKAGES" 'moto lab qemu'
 suite docker-drill      all 'debootstrap openssh-client' machine-images

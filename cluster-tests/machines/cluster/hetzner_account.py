@@ -15,6 +15,16 @@ class Account(FrontAccount, HetznerProject):
     def refuse_changes(self, is_read_only):
         self.is_read_only = is_read_only
 
+    def sell_out(self, kind):
+        self.sold_out.add(kind)
+
+    def server_types(self):
+        return sorted(it.document["server_type"] for it in self.cloud.own())
+
+    def next_addresses(self, count):
+        """The public addresses of the next servers."""
+        return [public_address(self.cloud.last_number + 1 + it) for it in range(count)]
+
     def admit(self, request):
         super().admit(request)
         if self.is_read_only and self.is_change(request):

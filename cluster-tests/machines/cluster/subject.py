@@ -18,9 +18,11 @@ ORDERS = "orders"
 
 
 def kubernetes(version):
-    """The lab's builds have other checksums than the official ones."""
+    """The lab's builds have other checksums than the official ones, and it has only the nearest release of containerd."""
     files = sorted(STATE.parent.glob(f"www/release/v{version}/bin/linux/amd64/*.sha256"))
-    return {"Version": version, "Properties": {"Install": {"Checksums": {f"{version}/amd64/{it.stem}": it.read_text() for it in files}}}}
+    checksums = {f"{version}/amd64/{it.stem}": it.read_text() for it in files}
+    runtime = json.loads((STATE.parent / "www/runtime.json").read_text())
+    return {"Version": version, "Properties": {"Install": {"Checksums": checksums, "Runtime": runtime}}}
 
 
 def as_text(name, properties):
@@ -83,8 +85,6 @@ class Cluster:
             spec["Kubernetes"] |= kubernetes(KUBERNETES_VERSION)
         if self.provider == "aws":
             spec["Provider"]["Location"] = "us-east-1"
-        elif self.provider == "digitalocean":
-            spec["Provider"]["Properties"] = {"region": "fra1", "size": "s-2vcpu-2gb", "image": "debian-13-x64"}
         elif self.provider == "ssh":
             spec["Provider"] |= {"Files": {"key-file": KEY}, "Hosts": self.hosts(self.managers + self.workers)}
         if self.network and self.has_firewall:

@@ -17,6 +17,7 @@ import staying_current
 from add_ons import add_ons
 from cloud_controller import cloud_controller
 from data_events import data
+from first_run import blocked_addresses, lost_overlay, sold_out
 from kills import interrupted_delete, kills
 from many_workers import many_workers
 from new_program import new_program
@@ -30,7 +31,7 @@ ALL += [life.full_disk, life.versus_script, cloud_controller, kills, many_worker
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
-ALL += [data, releases.from_release, releases.healing_versus]
+ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 

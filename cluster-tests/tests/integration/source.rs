@@ -4,3 +4,4 @@ mod architecture;
 mod check_runner;
 mod circles;
 mod glossary;
+mod machine_scripts;
