@@ -50,3 +50,21 @@ write_distribution() { # directory
     mv "$work" "$1"
     du --apparent-size --human-readable "$1"/*
 }
+
+# The program for this machine goes on the PATH. The others go where it looks for the programs of a cluster's machines.
+install_programs() { # architectures; by default this machine's
+    local architecture own path sudo=
+    for architecture in "${!CPU[@]}"; do [ "${CPU[$architecture]}" != "$(uname -m)" ] || own=$architecture; done
+    [ $# -gt 0 ] || set -- "${own:-$(uname -m)}"
+    for architecture; do [ -n "${CPU[$architecture]:-}" ] || fail "'$architecture' is not a supported architecture" "use amd64, arm64 or both"; done
+    [ "$(id -u)" = 0 ] || sudo=sudo
+    install_packages
+    need_rust
+    cd "${top:?}" || exit
+    for architecture; do
+        build_dist_program "$architecture"
+        if [ "$architecture" = "${own:-}" ]; then path=/usr/local/bin/infrakit; else path=/usr/lib/infrakit/programs/infrakit-$architecture; fi
+        $sudo install -D "$CARGO_TARGET_DIR/$(rust_target "$architecture")/dist/infrakit" "$path"
+        note "installed $path"
+    done
+}
