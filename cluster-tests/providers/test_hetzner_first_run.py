@@ -117,6 +117,7 @@ def test_a_minor_version_gets_its_newest_release_with_checksums_that_infrakit_do
         assert rendered_flavor(operator, "1.35", Mirror=url)["Version"] == "1.35.8"
         assert "stable-1.35.txt names no release" in operator.output()
         assert "Runtime" not in rendered_flavor(operator, "1.35.8", ContainerdVersion="1.7")["Install"]
-        for version, message in ("1.99", "cannot find the newest release of 1.99"), ("latest", "`latest` is not a version"):
+        refused = {"1.99": "cannot find the newest release of 1.99", "1.36.99": "has no release 1.36.99", "latest": "`latest` is not a version"}
+        for version, message in refused.items():
             operator.write(Swarm=None, Kubernetes={"Version": version, "Properties": {"Install": {"Mirror": url}}})
             assert message in operator.run("render", succeeds=False)

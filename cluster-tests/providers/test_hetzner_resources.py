@@ -1,8 +1,8 @@
 """Hetzner's networks, firewalls, volumes and load balancers, as resources and for ingresses."""
 
+import json
 import os
 import subprocess
-import json
 import time
 
 import pytest

@@ -83,18 +83,18 @@ class Account:
         assert (result.returncode == 0) == succeeds, result.stdout + result.stderr
         return result.stdout if succeeds else " ".join(result.stderr.split())
 
-    def kill_when(self, command, probe):
-        with subprocess.Popen([PROGRAM, "cluster", command, self.file, "--yes"], env=self.environment) as process:
+    def kill_when(self, command, probe, *options):
+        with subprocess.Popen([PROGRAM, "cluster", command, self.file, "--yes", *options], env=self.environment) as process:
             try:
                 until("the command is that far", lambda: process.poll() is not None or probe(), timeout=180, pause=0.2)
                 assert process.poll() is None
             finally:
                 process.kill()
 
-    def kill_at(self, command, action):
+    def kill_at(self, command, action, *options):
         before = self.control("counts").get(action)
         self.control("faults", hang=[action])
-        self.kill_when(command, lambda: self.control("counts").get(action) != before)
+        self.kill_when(command, lambda: self.control("counts").get(action) != before, *options)
         self.control("faults", hang=[])
 
     def create_seed(self):
@@ -295,8 +295,8 @@ def test_the_role_has_every_action_that_the_managers_send(account):
         account.call("ec2", "terminate_instances", InstanceIds=[min(first)])
         until("it is replaced", lambda: len(it := targets()) == 3 and it < machines(), timeout=120, pause=1)
         assert "not permitted" not in "".join(it.read_text() for it in managers.dir.glob("*.log"))
-    # This leaves a target group without its listener.
-    account.kill_at("delete", "DeleteTargetGroup")
+    # This leaves a target group without its listener. The managers had no `cluster`, so no tag says that it is unprotected.
+    account.kill_at("delete", "DeleteTargetGroup", "--ignore-protection")
 
 
 def test_only_a_renewal_takes_the_newest_image_and_the_file_keeps_it(account):

@@ -9,6 +9,9 @@ options:
   Resolved:
     CloudController: "true"
     ControlPlaneRunsPods: "false"
+    Kubernetes.Containerd.1.34.3: "2.3.4"
+    Kubernetes.Release.1.34.3: "1.34.3"
+    Kubernetes.Runc.1.34.3: "1.4.3"
     Layout: "1"
     SSHKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
     Variables: HCLOUD_TOKEN HCLOUD_ENDPOINT
@@ -435,6 +438,10 @@ properties:
             Options:
               hetzner.namespace: infrakit.part-of=prod
         CloudProvider: hetzner
+        Install:
+          Runtime:
+            Containerd: "2.3.4"
+            Runc: "1.4.3"
         KubeClusterID: prod
         PodSubnet: "10.244.0.0/14"
         ServiceSubnet: "10.96.0.0/16"
@@ -483,6 +490,10 @@ properties:
           AuthorizedKeys:
           - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
         CloudProvider: hetzner
+        Install:
+          Runtime:
+            Containerd: "2.3.4"
+            Runc: "1.4.3"
         KubeClusterID: prod
         Version: "1.34.3"
   Healing:
@@ -536,6 +547,10 @@ properties:
           AuthorizedKeys:
           - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
         CloudProvider: hetzner
+        Install:
+          Runtime:
+            Containerd: "2.3.4"
+            Runc: "1.4.3"
         KubeClusterID: prod
         Version: "1.34.3"
   Healing:

@@ -16,7 +16,6 @@ use serde_json::Value;
 use super::field::Field;
 use super::spec::{Kind, Relations};
 use crate::ids::{GroupId, ObjectKey, PluginName};
-use crate::versions::VERSIONS;
 
 pub use backups::{BackupLocation, Backups};
 pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
@@ -209,7 +208,7 @@ impl Orchestrator {
         if kubernetes.is_absent() == swarm.is_absent() {
             cluster.wrong(
                 "exactly one of Kubernetes and Swarm is required",
-                format!("write `Kubernetes: {{Version: \"{}\"}}` or `Swarm: {{}}`", VERSIONS.newest().name),
+                "write `Swarm: {}`, or `Kubernetes` with a `Version` from `infrakit cluster versions`",
             );
         }
         let mut taken = vec![("Provider.Network", provider.network())];

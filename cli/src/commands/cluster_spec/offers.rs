@@ -80,7 +80,10 @@ impl ClusterFile {
         };
         let stock = offers.alternatives(&choice.types).map(|it| format!("; {it}")).unwrap_or_default();
         let verb = if pool.machine_type.is_some() { "add another type to" } else { "change" };
-        format!("{verb} {}, or raise the account's limit if that is the cause{stock}", choice.field)
+        format!(
+            "if the account has reached a limit, have it raised; otherwise {verb} {}, or create the cluster in another location than {}{stock}",
+            choice.field, choice.location
+        )
     }
 
     /// Returns a sentence with the price, and warns of sold-out types.

@@ -52,6 +52,15 @@ async fn checksums(site: &str, release: &str, architecture: &str) -> Result<Vec<
     try_join_all(PROGRAMS.map(read)).await
 }
 
+/// False if the site cannot tell. A mirror may have the programs without their checksums.
+async fn lacks_release(site: &str, release: &str) -> bool {
+    let is_missing = async |architecture: &Architecture| {
+        let url = format!("{site}/v{release}/bin/linux/{}/kubeadm", architecture.as_str());
+        kit::fetch::get(&url, MAX_REPLY_BYTES, TIMEOUT).await.is_ok_and(|it| it.status() == 404)
+    };
+    join_all(Architecture::ALL.iter().map(is_missing)).await.into_iter().all(|it| it)
+}
+
 /// A field of the flavor's `Install`, as the file overrides it for a pool. Keys match in any case.
 fn written_install<'a>(cluster: &'a Cluster, pool: &'a NodePool, field: &str) -> Option<&'a Value> {
     fn get<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
@@ -104,7 +113,7 @@ impl ClusterFile {
         let entries = match known.iter().find(|(_, it)| numbers(it) == numbers(&release)) {
             Some((_, earlier)) => BTreeMap::from([(key, (*earlier).clone())]),
             None => {
-                let mut entries = self.pins_for(&release).await;
+                let mut entries = self.pins_for(&release).await?;
                 entries.insert(key, release);
                 entries
             }
@@ -144,7 +153,7 @@ impl ClusterFile {
     }
 
     /// Without checksums, the flavor warns that the machines trust their mirror.
-    async fn pins_for(&self, release: &str) -> BTreeMap<String, String> {
+    async fn pins_for(&self, release: &str) -> Result<BTreeMap<String, String>, Failure> {
         let components = VERSIONS.components(release);
         let mut entries = BTreeMap::from([
             (format!("{}{release}", Cluster::CONTAINERD), components.containerd.clone()),
@@ -156,10 +165,14 @@ impl ClusterFile {
         {
             let all =
                 Architecture::ALL.iter().map(|it| checksums(self.download_site(), release, it.as_str()));
-            let found = join_all(all).await.into_iter().flatten().flatten();
-            entries.extend(found.map(|(key, sum)| (format!("{CHECKSUM}{key}"), sum)));
+            let found = Vec::from_iter(join_all(all).await.into_iter().flatten().flatten());
+            if found.is_empty() && lacks_release(self.download_site(), release).await {
+                let what = format!("Kubernetes.Version: the download site has no release {release}");
+                return Err(self.invalid(what).remedy("correct it; see `infrakit cluster versions`"));
+            }
+            entries.extend(found.into_iter().map(|(key, sum)| (format!("{CHECKSUM}{key}"), sum)));
         }
-        entries
+        Ok(entries)
     }
 
     /// The flavor's `Install` for a pool, or null. It leaves out what the file has chosen itself.

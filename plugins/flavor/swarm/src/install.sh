@@ -66,7 +66,7 @@ add_dockers_repository() {
   system=$(. /etc/os-release && echo "$ID $VERSION_CODENAME")
   url=https://download.docker.com/linux/${system% *}
   # apt verifies as an unprivileged user, who cannot read this directory, so the key goes into the entry.
-  key=$(curl -fsSL --connect-timeout 10 -m 60 --retry 5 "$url/gpg") || { echo "cannot download $url/gpg" >&2; exit 1; }
+  key=$(curl -fsSL --connect-timeout 10 -m 60 --retry 5 "$url/gpg") || { echo "cannot download $url/gpg; if the site blocks this machine, set Engine.AptSources to a mirror" >&2; exit 1; }
   mkdir -p sources
   # apt refuses two entries for one repository with different keys.
   for it in /etc/apt/sources.list.d/*; do [ ! -e "$it" ] || grep -qF download.docker.com "$it" || ln -sf "$it" sources/; done

@@ -289,7 +289,7 @@ impl Fields {
         }
         let version = self.version.as_ref().map_or(Err("this field is required".to_owned()), |it| it.parse());
         let version = version.map_err(|why| {
-            problems.push(problem("Version", why, "write the Kubernetes version, such as 1.34.3"))
+            problems.push(problem("Version", why, "write a release; see `infrakit cluster versions`"))
         });
         let network = Network {
             endpoint: self.endpoint.clone(),

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::{Architecture, BootService};
 
-use super::problems::problem;
+use super::problems::{is_url, problem};
 use super::runtime::Runtime;
 use crate::version::Version;
 
@@ -35,15 +35,6 @@ pub(crate) struct Install {
     /// The releases of containerd and runc to install from their makers, in place of the distribution's packages. A machine keeps a
     /// containerd that it has already, unless that is too old for its Kubernetes.
     pub(crate) runtime: Option<Runtime>,
-}
-
-/// `infrakit validate` sees the reference to a secret, and a plan sees its value.
-pub(super) fn is_url(text: &str) -> bool {
-    let is_plain = text.chars().all(|it| it.is_ascii_graphic() && !"\"\\?#".contains(it));
-    is_plain
-        && text
-            .parse::<http::Uri>()
-            .is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https" | "secret")))
 }
 
 fn is_checksum_key(key: &str) -> bool {

@@ -17,3 +17,12 @@ pub(super) fn is_name(text: &str, max: usize, inner: &str) -> bool {
         && text.ends_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || inner.contains(c))
 }
+
+/// `infrakit validate` sees the reference to a secret, and a plan sees its value.
+pub(super) fn is_url(text: &str) -> bool {
+    let is_plain = text.chars().all(|it| it.is_ascii_graphic() && !"\"\\?#".contains(it));
+    is_plain
+        && text
+            .parse::<http::Uri>()
+            .is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https" | "secret")))
+}

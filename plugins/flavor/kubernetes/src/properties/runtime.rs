@@ -9,8 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::Architecture;
 
-use super::install::is_url;
-use super::problems::problem;
+use super::problems::{is_url, problem};
 
 const DEFAULT_MIRROR: &str = "https://github.com";
 

@@ -176,7 +176,7 @@ fn ignored_settings_and_untested_versions_get_warnings() {
         (json!({"Kubeadm": {"Patches": {"apiserver.yaml": "a: 1"}}}), "will ignore the patch"),
         (
             json!({"Version": "1.99.0", "Kubeadm": {"KubeletConfiguration": {"newField": 1}}}),
-            "not with v1.99.0",
+            "not been checked against Kubernetes v1.99.0",
         ),
     ] {
         let warnings = Properties::read(&properties(changes)).unwrap().lint().unwrap();
