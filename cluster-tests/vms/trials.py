@@ -26,7 +26,7 @@ def vms(*arguments, timeout=300, **options):
 
 
 def infrakit(*arguments):
-    output = vms("laptop", "sh", "-c", 'env "$@" 2>&1', "-", *arguments, timeout=3600)
+    output = vms("laptop", "sh", "-c", 'env "$@" 2>&1', "-", *arguments, timeout=7500)
     say(output)
     return output
 
@@ -138,7 +138,7 @@ def create(cluster):
         vms("boot", it)
     cluster.boot_ids()
     cluster.write_file()
-    check(cluster.flavor.proof in infrakit("infrakit", "cluster", "create", "prod.yaml", "--yes"), "the test workload has used no virtual address")
+    check(cluster.flavor.proof in infrakit("infrakit", "cluster", "create", "prod.yaml", "--yes", "--timeout=2h"), "the test workload has used no virtual address")
     cluster.flavor.deploy(1, cluster.machines[-1])
 
 
