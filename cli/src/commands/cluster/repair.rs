@@ -2,6 +2,7 @@
 
 use blueprint::{CLUSTER_TAG, Orchestrator, group_name};
 use futures_util::{StreamExt, stream};
+use model::objects::owned::NO_FLAVOR;
 use model::{Description, State, tags};
 use spi::Location;
 use template::shell_quote;
@@ -63,8 +64,10 @@ pub(super) fn restore_script(file: &ClusterFile, machines: &[Asset], backup: &St
     let nodes = Vec::from_iter(machines.iter().map(|it| it.tag(tag))).join(" ");
     let groups = groups(file);
     // A host may only be unreachable, and the machines of other groups are not listed.
-    let is_complete = !file.blueprint.features().hosts
-        && backup.groups.keys().all(|id| groups.iter().any(|it| it == id.as_str()));
+    let mut flavored =
+        backup.groups.iter().filter(|(_, it)| it.spec.template.flavor.plugin.as_str() != NO_FLAVOR);
+    let is_complete =
+        !file.blueprint.features().hosts && flavored.all(|(id, _)| groups.contains(&id.to_string()));
     script(
         file,
         &format!(
