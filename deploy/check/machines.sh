@@ -151,7 +151,7 @@ END
 
 # Tries a cluster on emulated machines with Debian's own kernel. With INFRAKIT_BENCH_KEEP, the machines stay.
 vm_trials() ( # Debian's release, flavor, number of workers
-    export DEBIAN=$1 VMS=$cache/vms-$1 CLOUD=infrakit-vms-$2 SLOW=${SLOW:-3}
+    export DEBIAN=$1 VMS=$cache/vms-$1 CLOUD=infrakit-vms-$2 SLOW=${SLOW:-4}
     vms=cluster-tests/vms/vms
     cluster-tests/vms/build
     $vms down
