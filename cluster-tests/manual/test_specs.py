@@ -30,6 +30,7 @@ COMPLETIONS = {
     "metadata": lambda it: spec("group", GROUP) | it,
     "Allocation Instance Flavor Updating Healing": lambda it: spec("group", GROUP | it),
     "Kubernetes Provider Backups Notifications MaxAge Workers": lambda it: spec("cluster", CLUSTER | it),
+    "Swarm": lambda it: spec("cluster", CLUSTER | {"Kubernetes": None} | it),
     "Prometheus": lambda it: spec("autoscaler", {"Groups": ["web"], "Min": 1, "Max": 99} | it),
     "BootService InitScriptTemplateURL": lambda it: with_plugin("Flavor", "vanilla", it),
     "HostConfig": lambda it: with_plugin("Instance", "docker", {"Config": {"Image": "nginx"}} | it),
