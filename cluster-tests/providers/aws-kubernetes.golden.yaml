@@ -15,6 +15,9 @@ options:
   Resolved:
     CloudController: "true"
     ControlPlaneRunsPods: "false"
+    Kubernetes.Containerd.1.34.3: "2.3.4"
+    Kubernetes.Release.1.34.3: "1.34.3"
+    Kubernetes.Runc.1.34.3: "1.4.3"
     Layout: "1"
     SSHKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
     Variables: ""
@@ -579,6 +582,10 @@ properties:
               aws.region: us-east-1
               aws.types: ec2-instance,elbv2-loadbalancer,ec2-volume,ec2-securitygroup,ec2-routetable,ec2-subnet,ec2-internetgateway,ec2-vpc,iam-instanceprofile,iam-role
         CloudProvider: aws
+        Install:
+          Runtime:
+            Containerd: "2.3.4"
+            Runc: "1.4.3"
         KubeClusterID: prod
         PodSubnet: "10.244.0.0/14"
         ServiceSubnet: "10.96.0.0/16"
@@ -644,6 +651,10 @@ properties:
           AuthorizedKeys:
           - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
         CloudProvider: aws
+        Install:
+          Runtime:
+            Containerd: "2.3.4"
+            Runc: "1.4.3"
         KubeClusterID: prod
         Version: "1.34.3"
   Healing:
