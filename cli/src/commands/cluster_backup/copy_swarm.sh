@@ -10,7 +10,9 @@ layout() { find raft -type f ! -name '*.tmp' | sort; cat certificates/*; }
 
 # This call needs a quorum, without which the state may be of any age.
 address=$(engine node inspect --format '{{.ManagerStatus.Addr}}' self)
-[ "$(engine info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}')" = false ] ||
+autolock=$(engine info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}') ||
+    fail "Docker has not reported the Swarm's settings; try again"
+[ "$autolock" = false ] ||
     fail "the Swarm has autolock, so its state is encrypted with an unlock key that a restore does not have;" \
         "run 'docker swarm update --autolock=false', or write 'Backups: none' and back up the Swarm yourself"
 cd "$(engine info --format '{{.DockerRootDir}}')/swarm"
