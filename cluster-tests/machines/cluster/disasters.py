@@ -197,7 +197,17 @@ def restore_with_data(cluster):
     cluster.databases.ensure("late", late)
     cluster.infrakit("instance", "protect", cluster.member(late))
 
-    output = LAPTOP.show(*command(cluster, "restore", "--yes", "--force", f"--from={name}"))
+    restoring, before = command(cluster, "restore", "--yes", "--force", f"--from={name}"), ACCOUNT.inventory()
+    refused = {"neither in the backup nor in the file": {"Workers": original["Workers"]}}
+    if cluster.provider == "ssh" and not cluster.is_kubernetes:
+        refused["needs the Version of the backup"] = {"Swarm": {"Version": "99"}}
+    for words, change in refused.items():
+        cluster.write(spec | change)
+        error = LAPTOP.show(*restoring, succeeds=False)
+        check(words in error and ACCOUNT.inventory() == before, error)
+    cluster.write(spec)
+
+    output = LAPTOP.show(*restoring)
     database = cluster.databases["certificates"]
     check(database.name in output and "last backup is" in output, "the plan does not name the volume, or no last backup was taken")
     cluster.databases.check()

@@ -91,8 +91,7 @@ pub(super) struct Reconciler<W> {
     interruptions: BTreeMap<InstanceRef, Timestamp>,
     /// The flavors and last descriptions of members that are missing from the listings.
     last_seen: BTreeMap<InstanceRef, (model::Part, model::Description)>,
-    /// When a slot has had too many machines with a blocked address.
-    always_blocked: BTreeMap<Slot, Timestamp>,
+    always_blocked: blocked::AlwaysBlocked,
     reviews: Reviews,
     inspections: Inspections,
     comparing: BTreeSet<(Revision, Revision)>,
@@ -176,7 +175,7 @@ impl<W: World> Reconciler<W> {
             failed: BTreeSet::new(),
             interruptions: BTreeMap::new(),
             last_seen: BTreeMap::new(),
-            always_blocked: BTreeMap::new(),
+            always_blocked: Default::default(),
             reviews: Reviews::default(),
             inspections: Default::default(),
             comparing: BTreeSet::new(),

@@ -1,12 +1,35 @@
 //! Has a new machine replaced if a download site blocks its address.
 
+use std::collections::BTreeMap;
+
 use model::boot::MAX_BLOCKED_MACHINES;
 use model::limits::REMEDIES_WINDOW;
-use model::{GroupState, Health, InstanceRef, Timestamp};
+use model::{GroupState, Health, InstanceRef, Slot, Timestamp};
 use spi::Verdict;
 
 use super::Reconciler;
 use crate::world::World;
+
+/// The slots that have had too many machines with a blocked address, and when.
+#[derive(Default)]
+pub(super) struct AlwaysBlocked(BTreeMap<Slot, Timestamp>);
+
+impl AlwaysBlocked {
+    /// Whether `slot` is past the limit. If so, its machines leave `blocked`, from which the planner replaces them.
+    fn gives_up_on(
+        &mut self,
+        slot: &Slot,
+        blocked: &mut BTreeMap<InstanceRef, (Slot, Timestamp)>,
+        now: Timestamp,
+    ) -> bool {
+        self.0.retain(|_, at| now.since(*at) < REMEDIES_WINDOW);
+        if blocked.values().filter(|(it, _)| it == slot).count() > MAX_BLOCKED_MACHINES {
+            self.0.insert(slot.clone(), now);
+        }
+        blocked.retain(|_, (it, _)| !self.0.contains_key(it));
+        self.0.contains_key(slot)
+    }
+}
 
 impl<W: World> Reconciler<W> {
     /// The verdict on a member whose boot is unfinished. A blocked address is no fault of the template, so it fails no rollout.
@@ -24,19 +47,39 @@ impl<W: World> Reconciler<W> {
         let Some((_, boot)) = state.boot_of(group, instance).filter(|(_, it)| it.is_blocked()) else {
             return Some(verdict);
         };
-        let (blocked, slot) = (&mut self.observed.blocked, &boot.seat.slot);
+        let blocked = &mut self.observed.blocked;
         blocked.retain(|it, (_, at)| now.since(*at) < REMEDIES_WINDOW || group.occupied(it).is_some());
-        self.always_blocked.retain(|_, at| now.since(*at) < REMEDIES_WINDOW);
-        blocked.entry(instance.clone()).or_insert((slot.clone(), now));
-        if blocked.values().filter(|(it, _)| it == slot).count() > MAX_BLOCKED_MACHINES {
-            self.always_blocked.insert(slot.clone(), now);
-        }
+        blocked.entry(instance.clone()).or_insert((boot.seat.slot.clone(), now));
         // Other addresses have not helped, so this is an ordinary failed boot.
-        if self.always_blocked.contains_key(slot) {
-            blocked.retain(|_, (it, _)| it != slot);
+        if self.always_blocked.gives_up_on(&boot.seat.slot, blocked, now) {
             return Some(verdict);
         }
         let message = "a download site blocks its address, so it is being replaced";
         Some(Verdict::new(Health::Unknown, message.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::InstanceId;
+
+    use super::*;
+
+    #[test]
+    fn a_slot_gets_two_replacements_for_blocked_addresses_in_an_hour() {
+        let mut always_blocked = AlwaysBlocked::default();
+        let mut blocked = BTreeMap::new();
+        let mut is_replaced = |id: &str, slot: u32, now: Timestamp| {
+            let instance = InstanceRef::of_any_plugin(&InstanceId::new(id));
+            blocked.insert(instance.clone(), (Slot::Ordinal(slot), now));
+            let gives_up = always_blocked.gives_up_on(&Slot::Ordinal(slot), &mut blocked, now);
+            assert_eq!(blocked.contains_key(&instance), !gives_up);
+            !gives_up
+        };
+        let now = Timestamp(0);
+        let replaced = ["a", "a", "b", "c", "c", "d"].map(|id| is_replaced(id, 0, now));
+        assert_eq!(replaced, [true, true, true, false, false, false]);
+        assert!(is_replaced("in another slot", 1, now));
+        assert!(is_replaced("later", 0, now + REMEDIES_WINDOW));
     }
 }
