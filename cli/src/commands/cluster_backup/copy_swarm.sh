@@ -10,12 +10,12 @@ layout() { find raft -type f ! -name '*.tmp' | sort; cat certificates/*; }
 
 # This call needs a quorum, without which the state may be of any age.
 address=$(engine node inspect --format '{{.ManagerStatus.Addr}}' self)
-autolock=$(engine info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}') ||
+settings=$(engine info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}} {{.DockerRootDir}}') ||
     fail "Docker has not reported the Swarm's settings; try again"
-[ "$autolock" = false ] ||
+[ "${settings%% *}" = false ] ||
     fail "the Swarm has autolock, so its state is encrypted with an unlock key that a restore does not have;" \
         "run 'docker swarm update --autolock=false', or write 'Backups: none' and back up the Swarm yourself"
-cd "$(engine info --format '{{.DockerRootDir}}')/swarm"
+cd "${settings#* }/swarm"
 # systemd removes the service's own /var/tmp.
 copy=$(mktemp -d -p /var/tmp)
 for _ in 1 2 3 4 5; do

@@ -232,3 +232,17 @@ async fn simulate_retention() -> Result<(), &'static str> {
     }
     Ok(())
 }
+
+#[test]
+fn a_copy_of_a_swarm_blames_autolock_only_if_docker_reports_it() {
+    let error_with = |info: &str| {
+        // The function takes the place of `timeout 30 docker VERB`.
+        let docker = format!("timeout() {{ [ $3 != info ] || {info}; }}");
+        let script = format!("{docker}\n{}", include_str!("copy_swarm.sh"));
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert!(!output.status.success() && output.stdout.is_empty());
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(error_with("echo true /var/lib/docker").contains("--autolock=false"));
+    assert_eq!(error_with("return 124"), "Docker has not reported the Swarm's settings; try again\n");
+}
