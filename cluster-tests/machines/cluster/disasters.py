@@ -38,14 +38,24 @@ def back_up(cluster):
     return json.loads(LAPTOP.run(*command(cluster, "backup", "-o", "json"), timeout=900))
 
 
+def create_secret(cluster, name):
+    if cluster.is_kubernetes:
+        cluster.client("create", "secret", "generic", name, f"--from-literal=value={name}")
+    else:
+        cluster.client("secret", "create", name, "-", text=name)
+
+
+def list_secrets(cluster):
+    return cluster.client("get", "secrets") if cluster.is_kubernetes else cluster.client("secret", "ls")
+
+
 def plant(cluster):
     """Stores a new name in the orchestrator, with a workload, and in the managers."""
     name = f"mark-{time.time_ns()}"
+    create_secret(cluster, name)
     if cluster.is_kubernetes:
-        cluster.client("create", "secret", "generic", name, f"--from-literal=value={name}")
         cluster.client("create", "deployment", name, f"--image={IMAGE}", "--", "sleep", "99999")
     else:
-        cluster.client("secret", "create", name, "-", text=name)
         script = f"grep {name} /run/secrets/{name} && sleep 99999"
         cluster.client("service", "create", "-d", f"--name={name}", f"--secret={name}", "--no-resolve-image", IMAGE, "sh", "-c", script)
     cluster.infrakit("var", "set", name, "planted")
@@ -53,8 +63,7 @@ def plant(cluster):
 
 
 def check_marks(cluster, kept, lost=None):
-    secrets = cluster.client("get", "secrets") if cluster.is_kubernetes else cluster.client("secret", "ls")
-    for listed in (secrets, cluster.infrakit("var", "ls")):
+    for listed in (list_secrets(cluster), cluster.infrakit("var", "ls")):
         check(kept in listed and not (lost and lost in listed), f"expected {kept} and not {lost} in: {listed}")
     # The status in a backup says that the workload runs, so this looks at the machines.
     find = f"docker ps -q -f name={kept}"
@@ -88,6 +97,10 @@ def check_refusals(cluster, name):
 def restore(cluster):
     """Every machine is destroyed, and the operator has only the file, the SSH key and the backup key."""
     creation, kept = ensure_backups(cluster), plant(cluster)
+    # Unlike a workload, this change causes no later one.
+    check_marks(cluster, kept)
+    time.sleep(5)
+    create_secret(cluster, "last-change")
     name = back_up(cluster)["name"]
     lost = plant(cluster)
     check_refusals(cluster, name)
@@ -103,6 +116,8 @@ def restore(cluster):
     LAPTOP.show(*command(cluster, "restore", "--yes", "--key-file=backup.key"))
     seconds = time.monotonic() - began
     check_marks(cluster, kept, lost)
+    check("last-change" in list_secrets(cluster), "the last change before the backup is lost")
+    cluster.client(*(("delete", "secret") if cluster.is_kubernetes else ("secret", "rm")), "last-change")
     until("the cluster is whole", cluster.check_whole, 180, 3)
     return f"restored in {seconds:.0f} s" + (f", {seconds / creation:.2f} times the creation's {creation:.0f} s" if creation else "")
 
