@@ -74,7 +74,15 @@ mod tests {
             *) echo 10.0.0.1:2377 ;;
           esac
         }
-        ip() { if [ $1 = route ]; then echo "10.0.0.1 src $own uid 0"; else echo $own | grep -xF $5; fi; }
+        index=6 link=
+        ip() {
+          case $1,$2 in
+            route,*) echo "10.0.0.1 src $own uid 0" ;;
+            -o,link) eval echo "$index: $link" ;;
+            link,delete) echo $3 >deleted ;;
+            *) echo $own | grep -xF $5 ;;
+          esac
+        }
         systemctl() { if [ $1 = try-restart ]; then echo >>restarted; else $running; fi; }
         timeout() {
           if [ $2 = openssl ]; then eval "$during_check"; echo "$managers" | grep -qF "$5"
@@ -110,6 +118,20 @@ mod tests {
             let directory = run(&format!("state=active {setup}"));
             let log = std::fs::read_to_string(directory.path().join("restarted")).unwrap_or_default();
             assert_eq!(log.len(), restarts, "{case}");
+        }
+    }
+
+    #[test]
+    fn only_a_link_that_docker_has_left_behind_is_removed() {
+        for (case, setup, is_removed) in [
+            ("a leftover", "link='vx-001002-gtup1: mtu 1450 state DOWN mode DEFAULT'", true),
+            ("new links", "link='vx-001002-gtup1: mtu 1450 state DOWN mode DEFAULT' index='$rounds'", false),
+            ("a link in use", "link='vx-001002-gtup1: mtu 1450 state UNKNOWN mode DEFAULT'", false),
+            ("the user's link", "link='vx-office: mtu 1450 state DOWN mode DEFAULT'", false),
+        ] {
+            let directory = run(&format!("state=active rounds=3 {setup}"));
+            let deleted = std::fs::read_to_string(directory.path().join("deleted")).ok();
+            assert_eq!(deleted.as_deref(), is_removed.then_some("vx-001002-gtup1\n"), "{case}");
         }
     }
 
