@@ -173,6 +173,8 @@ leave_kubernetes() {
     stop_units kubepods.slice
     # A volume whose server is behind a Service needs kube-proxy's rules to write its last data.
     remove_new /var/lib/kubelet
+    # The kernel removes a namespace's links later, and only when nothing else refers to the namespace.
+    had links cni0 || for id in /sys/class/net/cni0/brif/*; do ip link delete "${id##*/}" 2>/dev/null || :; done
     for id in /run/netns/cni-*; do [ ! -e "$id" ] || had mounts "$id" || ip netns delete "${id##*/}"; done
     # Other runtimes share the chains for host ports, so only the rules of Flannel's network, cbr0, are removed there.
     for tool in iptables ip6tables; do
