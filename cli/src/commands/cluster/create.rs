@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use model::boot::MAX_BLOCKED_MACHINES;
+use serde_json::Value;
 use tokio::time::sleep;
 
 use super::account::{Account, Asset, POLL_INTERVAL, summary};
@@ -105,6 +106,12 @@ enum Start {
     Again,
 }
 
+/// The part of `Provider` that decides which machines the plugin lists. A listing does not depend on the machines' properties.
+fn account_of(properties: &Value) -> Vec<(&String, &Value)> {
+    let fields = properties["Provider"].as_object().into_iter().flatten();
+    fields.filter(|(name, _)| *name != "Properties").collect()
+}
+
 impl Start {
     fn of(file: &ClusterFile, record: &Record, assets: &[Asset]) -> Result<Self, Failure> {
         let own = || assets.iter().filter(|it| it.owner() == record.id);
@@ -112,7 +119,7 @@ impl Start {
         let has_managers = own().any(|it| it.name() == file.control_plane());
         let is_changed = record.properties != file.properties;
         let is_elsewhere =
-            own().next().is_none() && record.properties["Provider"] != file.properties["Provider"];
+            own().next().is_none() && account_of(&record.properties) != account_of(&file.properties);
         Ok(match record.phase {
             // The cluster would get the old keys without the old data.
             phase if record.restores.is_some() && phase != Phase::Running => {
@@ -469,5 +476,28 @@ impl Creation {
         let remedy =
             format!("{}\n{}", failure.remedy.trim_end_matches("; nothing was changed"), self.next_steps());
         failure.cause(cause.trim()).remedy(remedy.trim())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::draft::{self, Yaml};
+
+    use super::*;
+
+    #[test]
+    fn a_refused_creation_starts_again_with_another_size_but_not_in_another_account() {
+        let read = |provider: &str| {
+            let text = format!(
+                "kind: cluster\nmetadata: {{name: prod}}\nproperties:\n  Swarm: {{}}\n  Provider: {{Plugin: {provider}}}\n  Access: {{SSHKey: key.pub}}"
+            );
+            ClusterFile::new("f", &draft::read("f", text.as_bytes(), Yaml::Unsaid).unwrap().objects[0])
+                .unwrap()
+        };
+        let properties = read("digitalocean, Properties: {size: small}").properties;
+        let record = Record { phase: Phase::Creating, properties, ..Record::default() };
+        let start = |provider: &str| Start::of(&read(provider), &record, &[]).ok();
+        assert_eq!(start("digitalocean, Properties: {size: large}"), Some(Start::Again));
+        assert_eq!(start("packet, Properties: {size: small}"), None);
     }
 }
