@@ -29,6 +29,9 @@ def new_program(cluster):
         answers[-1] = cluster.client(*request, codes=range(256))
 
     with repeating(ask, 0.5):
+        path.write_bytes(new.replace(b"GLIBC_2.34", b"GLIBC_2.99"))
+        error = LAPTOP.show(*upgrade, succeeds=False)
+        check("needs glibc 2.99" in error and "upgrading" not in error, f"a program that no new machine can start was tried: {error}")
         path.write_bytes(BROKEN)
         error = LAPTOP.show(*upgrade, succeeds=False)
         check("the old program runs again" in error and running_programs(cluster) == old, f"no rollback: {error}")

@@ -3,13 +3,14 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use blueprint::NodePool;
+use api::Client;
+use blueprint::{NodePool, group_name};
 use futures_util::{StreamExt, stream};
 use model::Description;
 use model::versions::{System, VERSIONS, numbers};
 use object::read::elf::{FileHeader, SectionTable};
 use object::{Endianness, ReadCache, ReadRef, elf};
-use spi::boot::Architecture;
+use spi::boot::{Architecture, BootService};
 
 use super::repair::MAX_CONCURRENT_LOGINS;
 use crate::commands::cluster_access::home::cannot_use;
@@ -153,6 +154,25 @@ fn check_file(path: &Path, target: &Target) -> Result<(), Failure> {
 pub(super) fn check(targets: &[Target]) -> Result<(), Failure> {
     let mut distinct = targets.iter().enumerate().filter(|(at, it)| !targets[..*at].contains(it));
     distinct.try_for_each(|(_, it)| check_file(&find(it.architecture)?, it))
+}
+
+/// Checks the programs that an upgrade gives to the managers, from which every later machine downloads its own.
+pub(super) async fn check_upgrade(
+    file: &ClusterFile,
+    applied: &ClusterFile,
+    client: &Client,
+) -> Result<(), Failure> {
+    let mut targets = Target::of_hosts(file).await;
+    for pool in applied.cluster.pools() {
+        let request =
+            api::proto::GroupRequest { group: group_name(&applied.name, &pool.name), ..Default::default() };
+        let spec = client.call(async |it| it.groups().inspect(request.clone()).await).await?;
+        let service = BootService::of(&api::spec_from(Some(spec))?.template.flavor.properties)?;
+        targets.extend(Target::of_pool(applied, pool, service.and_then(|it| it.architecture)));
+    }
+    // The managers keep their program for an architecture that this machine has none for.
+    targets.retain(|it| find(it.architecture).is_ok());
+    check(&targets)
 }
 
 #[cfg(test)]

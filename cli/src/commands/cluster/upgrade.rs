@@ -58,8 +58,9 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
 async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
     let file = args.source.read().await?;
     let (name, _lock, client) = (&file.name, home::lock(&file.name)?, client_of(&file.name, global).await?);
-    let applied = stored(&client, name).await?.0.cluster;
-    let mut needs_backup = backups::can_be_taken(&applied, &client).await? && !args.no_backup;
+    let applied = stored(&client, name).await?.0;
+    super::program::check_upgrade(&file, &applied, &client).await?;
+    let mut needs_backup = backups::can_be_taken(&applied.cluster, &client).await? && !args.no_backup;
     check_no_downgrade(&settled_managers(&client, &file).await?)?;
     confirm(
         args.yes,
@@ -121,7 +122,7 @@ async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
         });
     }
     drop(steps);
-    if applied.backups.is_some() {
+    if applied.cluster.backups.is_some() {
         report::note(&save_key(&client, name).await?);
     }
     output::done(global.output, &format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))
