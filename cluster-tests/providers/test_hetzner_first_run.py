@@ -117,6 +117,10 @@ def test_a_minor_version_gets_its_newest_release_with_checksums_that_infrakit_do
         assert rendered_flavor(operator, "1.35", Mirror=url)["Version"] == "1.35.8"
         assert "stable-1.35.txt names no release" in operator.output()
         assert "Runtime" not in rendered_flavor(operator, "1.35.8", ContainerdVersion="1.7")["Install"]
+        for containerd, is_too_old in (("1.7", True), ("2", False), ("2.2.1", False)):
+            rendered_flavor(operator, "1.37.3", ContainerdVersion=containerd)
+            operator.run("create", "--dry-run")
+            assert ("needs containerd 2.2" in operator.output()) == is_too_old
         refused = {"1.99": "cannot find the newest release of 1.99", "1.36.99": "has no release 1.36.99", "latest": "`latest` is not a version"}
         for version, message in refused.items():
             operator.write(Swarm=None, Kubernetes={"Version": version, "Properties": {"Install": {"Mirror": url}}})

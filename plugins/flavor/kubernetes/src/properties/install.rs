@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::Problem;
 use model::problem::excerpt;
-use model::versions::VERSIONS;
+use model::versions::{VERSIONS, numbers};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::{Architecture, BootService};
@@ -122,9 +122,16 @@ impl Install {
     /// A warning if the distribution's containerd is probably too old.
     pub(super) fn old_containerd(&self, version: Version) -> Option<Problem> {
         let components = VERSIONS.components(&version.to_string());
-        if components.min_containerd.is_empty() || self.runtime.is_some() || self.containerd_version.is_some()
-        {
+        if components.min_containerd.is_empty() || self.runtime.is_some() {
             return None;
+        }
+        if let Some(pinned) = &self.containerd_version {
+            let least = numbers(&components.min_containerd);
+            let is_older = numbers(pinned) < least && !least.starts_with(&numbers(pinned));
+            let what = format!("Kubernetes {version} needs containerd {}", components.min_containerd);
+            return is_older.then(|| {
+                problem("Install.ContainerdVersion", what, "raise it, or replace it with Install.Runtime")
+            });
         }
         let what = format!(
             "Kubernetes {version} needs containerd {}, which Debian does not have",
