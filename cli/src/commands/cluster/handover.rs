@@ -147,7 +147,12 @@ impl<'a> Seed<'a> {
         let address = seed.address();
         let is_missing = address.parse::<Ipv4Addr>().is_ok_and(|it| it.is_private())
             && seed.probe.get("addresses").split(' ').all(|it| it != address);
-        if is_missing { Err(format!("it does not have its address {address} yet")) } else { Ok(seed) }
+        if is_missing {
+            return Err(format!(
+                "it does not have its address {address} yet; if that lasts, the image does not configure its private interface by DHCP"
+            ));
+        }
+        Ok(seed)
     }
 
     /// Where the other machines reach it.

@@ -72,6 +72,9 @@ impl ClusterFile {
 
     /// What to do about a pool whose machines the provider refuses.
     pub(crate) fn remedy_for_shortage(&self, pool: &NodePool, offers: &Offers) -> String {
+        if self.blueprint.features().hosts {
+            return "make a host reachable and free, or add one to Provider.Hosts".to_owned();
+        }
         let Some(choice) = self.blueprint.choice(&self.cluster, pool) else {
             return format!(
                 "choose another machine type in {}, or raise the account's limit",
