@@ -12,7 +12,7 @@ options:
     Kubernetes.Containerd.1.34.3: "2.3.4"
     Kubernetes.Release.1.34.3: "1.34.3"
     Kubernetes.Runc.1.34.3: "1.4.3"
-    Layout: "1"
+    Layout: "2"
     SSHKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
     Variables: HCLOUD_TOKEN HCLOUD_ENDPOINT
     hetzner.architecture.cax11: arm64

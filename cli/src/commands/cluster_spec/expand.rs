@@ -1,6 +1,6 @@
 //! Expands a cluster into a resource object, groups and autoscalers.
 //!
-//! The groups' templates are a stored format. To change them for new clusters, raise [`LAYOUT`], and keep the output of earlier layouts.
+//! The groups' templates are a stored format. To change them for new clusters, add a layout, and keep the output of earlier layouts.
 
 use std::net::IpAddr;
 
@@ -18,7 +18,10 @@ use super::settings::VARIABLES;
 use crate::origin::RENDERED_SUFFIX;
 use crate::report::{self, Failure};
 
-const LAYOUT: &str = "1";
+/// A client refuses a cluster with a layout that it does not know, because its own templates would replace the machines.
+const FIRST_LAYOUT: &str = "1";
+/// The templates have the pinned container runtime and checksums.
+const PINNED_LAYOUT: &str = "2";
 const FLANNEL: &str = include_str!("flannel.yaml");
 
 /// Keys in `Resolved`.
@@ -75,7 +78,7 @@ impl ClusterFile {
             .iter()
             .all(|it| it.size.min() == 0 || !it.gpus.is_null() || it.taints.is_some());
         let defaults = [
-            (LAYOUT_KEY, LAYOUT.to_owned()),
+            (LAYOUT_KEY, FIRST_LAYOUT.to_owned()),
             (SSH_KEY, key),
             (VARIABLES, set.join(" ")),
             (RUNS_PODS, runs_pods.to_string()),
@@ -83,7 +86,7 @@ impl ClusterFile {
         for (name, value) in defaults {
             self.cluster.resolved.entry(name.to_owned()).or_insert(value);
         }
-        if self.cluster.resolved[LAYOUT_KEY] != LAYOUT {
+        if ![FIRST_LAYOUT, PINNED_LAYOUT].contains(&self.cluster.resolved[LAYOUT_KEY].as_str()) {
             return Err(Failure::new(format!(
                 "a later release of InfraKit has created cluster `{}`",
                 self.name
@@ -92,6 +95,9 @@ impl ClusterFile {
             .exit(report::CONFLICT));
         }
         self.resolve_release(is_new).await?;
+        if self.cluster.pinned_release().is_some() {
+            self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), PINNED_LAYOUT.to_owned());
+        }
         let directory = temporary_directory()?;
         let setup = self.local_setup(directory.path())?;
         let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;

@@ -61,11 +61,13 @@ async fn lacks_release(site: &str, release: &str) -> bool {
     join_all(Architecture::ALL.iter().map(is_missing)).await.into_iter().all(|it| it)
 }
 
-/// A field of the flavor's `Install`, as the file overrides it for a pool. Keys match in any case.
+/// Keys match in any case.
+fn get<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
+    map.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+}
+
+/// A field of the flavor's `Install`, as the file overrides it for a pool.
 fn written_install<'a>(cluster: &'a Cluster, pool: &'a NodePool, field: &str) -> Option<&'a Value> {
-    fn get<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
-        map.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-    }
     [&pool.flavor, &cluster.flavor].into_iter().find_map(|it| get(get(it, "Install")?, field))
 }
 
@@ -175,10 +177,15 @@ impl ClusterFile {
         Ok(entries)
     }
 
-    /// The flavor's `Install` for a pool, or null. It leaves out what the file has chosen itself.
+    /// The flavor's `Install` for a pool, or null. It leaves out what the file has chosen itself. A pool that overrides `Version` keeps
+    /// the pins of that release, so that a new version of the cluster does not replace its machines.
     pub(super) fn pinned_install(&self, pool: &NodePool) -> Value {
-        let Some(release) = self.cluster.pinned_release() else { return Value::Null };
         let resolved = &self.cluster.resolved;
+        let own = get(&pool.flavor, "Version").and_then(Value::as_str).map(|it| it.trim_start_matches('v'));
+        let has_pins = |it: &&str| resolved.contains_key(&format!("{}{it}", Cluster::CONTAINERD));
+        let Some(release) = own.or(self.cluster.pinned_release()).filter(has_pins) else {
+            return Value::Null;
+        };
         let is_open = |field: &str| written_install(&self.cluster, pool, field).is_none();
         let pinned = |start: &str| resolved.get(&format!("{start}{release}"));
         let runtime = json!({"Containerd": pinned(Cluster::CONTAINERD), "Runc": pinned(RUNC)});

@@ -15,6 +15,10 @@ properties:
   Access: {SSHKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA}
 ";
 
+fn read_file(text: &str) -> ClusterFile {
+    ClusterFile::new("f", &draft::read("f", text.as_bytes(), Yaml::Unsaid).unwrap().objects[0]).unwrap()
+}
+
 async fn expand(text: &str) -> Result<Draft, String> {
     let read = |bytes: &[u8]| draft::read("f", bytes, Yaml::Unsaid).map_err(|it| it.to_string());
     let mut file = ClusterFile::new("f", &read(text.as_bytes())?.objects[0]).map_err(|it| it.what)?;
@@ -136,18 +140,43 @@ async fn stopped_machines_are_started_only_if_the_plugin_can() {
 
 #[tokio::test]
 async fn a_cluster_of_an_earlier_release_gets_pins_only_with_a_new_version_and_can_return() {
-    let read = |text: &str| {
-        ClusterFile::new("f", &draft::read("f", text.as_bytes(), Yaml::Unsaid).unwrap().objects[0]).unwrap()
-    };
-    let mut stored = read(&format!("{FILE}options: {{Resolved: {{Layout: '1'}}}}"));
+    let mut stored = read_file(&format!("{FILE}options: {{Resolved: {{Layout: '1'}}}}"));
     for (version, is_pinned) in
         [("1.34.3", false), ("1.35.8", true), ("1.34.3", false), ("v1.34.3", false), ("1.35.8", true)]
     {
-        let mut file = read(&FILE.replace("1.34.3", version));
+        let mut file = read_file(&FILE.replace("1.34.3", version));
         super::update::inherit(&mut file, &stored).unwrap();
         file.resolve().await.unwrap();
         let text = String::from_utf8(file.expand().unwrap().text.1).unwrap();
         assert_eq!(text.contains("Runtime:"), is_pinned, "{version}");
+        // InfraKit 0.5.0 accepts only this layout, and its templates have no pins.
+        assert!(!is_pinned || file.cluster.resolved["Layout"] != "1");
         stored = file;
     }
+}
+
+#[tokio::test]
+async fn a_pool_with_its_own_version_keeps_its_template_when_the_clusters_version_changes() {
+    let held = FILE.replace("{Size: 2}", "{Size: 2, Flavor: {Version: 1.34.3}}");
+    for options in ["", "options: {Resolved: {Layout: '1'}}"] {
+        let mut stored = read_file(&format!("{held}{options}"));
+        stored.resolve().await.unwrap();
+        let mut raised = read_file(&held.replacen("1.34.3", "1.35.8", 1));
+        super::update::inherit(&mut raised, &stored).unwrap();
+        raised.resolve().await.unwrap();
+        let [before, after] = [stored, raised]
+            .map(|it| draft::read("f", &it.expand().unwrap().text.1, Yaml::Unsaid).unwrap().specs);
+        assert_ne!(before[0].template, after[0].template);
+        assert_eq!(before[1].template, after[1].template);
+    }
+}
+
+#[test]
+fn a_shortage_of_hosts_is_not_blamed_on_a_machine_type() {
+    let provider = "ssh, Hosts: [{name: a, address: 192.0.2.1}]";
+    let file = read_file(
+        &FILE.replace("digitalocean, Properties: {region: fra1, size: small, image: debian}", provider),
+    );
+    let remedy = file.remedy_for_shortage(&file.cluster.control_plane, &super::offers::Offers(Vec::new()));
+    assert!(remedy.contains("Provider.Hosts"), "{remedy}");
 }
