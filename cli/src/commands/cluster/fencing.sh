@@ -10,6 +10,8 @@ systemctl -q is-enabled infrakit && systemctl start --no-block infrakit-plugins 
 timers() { systemctl list-units --plain --no-legend 'infrakit-resume-*.timer' | cut -d' ' -f1; }
 
 renew() {
+    # A host that has been reset meanwhile gets no new timer.
+    [ -e /usr/bin/infrakit ] || [ -e /var/lib/infrakit-boot ] || return 0
     earlier=$(timers)
     systemd-run -q --collect --unit "infrakit-resume-$$" --on-active=90 --timer-property=AccuracySec=1s sh -c "$start" || return
     for it in $earlier; do systemctl stop "$it"; done

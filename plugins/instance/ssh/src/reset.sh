@@ -262,6 +262,8 @@ reset_host() {
             [[ ! -e $link || ! ${link##*/} =~ ^($links)$ ]] || had links "${link##*/}" || ip link delete "${link##*/}"
         done
     done
+    # `cluster delete` renews this timer until the boot's files are gone.
+    stop_units 'infrakit-resume-*.timer'
     systemctl daemon-reload
     # A runtime that was there before reads its own settings again. Neither command stops its containers.
     if [[ $parts = *kubernetes* ]]; then systemctl try-restart containerd 2>/dev/null || :; fi
