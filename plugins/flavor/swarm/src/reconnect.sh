@@ -62,20 +62,22 @@ is_isolated() { # a manager
   [ $isolated -ge 20 ]
 }
 
+unused_links() { ip -o link show type vxlan | sed -nE 's/^([0-9]+): (vx-[0-9a-f]{6}-[0-9a-z]{5}): .* state DOWN .*/\1:\2/p'; }
+
 # Docker creates such a link here, and immediately moves it into its network's namespace. One that stays is left over from a restart,
 # and makes every task on that network fail with "file exists".
 remove_leftover_links() {
-  earlier=$links
-  links=$(ip -o link show type vxlan | sed -nE 's/^([0-9]+): (vx-[0-9a-f]{6}-[0-9a-z]{5}): .* state DOWN .*/\1:\2/p')
-  for it in $links; do
-    if echo "$earlier" | grep -qxF "$it" && ip link delete "${it#*:}"; then echo "removed the leftover link ${it#*:}"; fi
+  earlier=$(unused_links)
+  [ -n "$earlier" ] || return 0
+  sleep 2
+  for it in $(unused_links | grep -xF "$earlier"); do
+    ip link delete "${it#*:}" && echo "removed the leftover link ${it#*:}"
   done
 }
 
 # A restart stops the containers, and does not help against a firewall, so isolation gets one restart in a boot.
 check_networks() { # the advertised address, a manager
   swarm=$(engine '{{.DockerRootDir}}')/swarm
-  remove_leftover_links
   if has_wrong_address "$1" "$2"; then
     echo "Docker Engine advertises $1, but this machine's address is $own; restarting it"
     systemctl try-restart docker
@@ -84,9 +86,10 @@ check_networks() { # the advertised address, a manager
     : >$restarted
     systemctl try-restart docker
   fi
+  remove_leftover_links
 }
 
-isolated=0 links='' restarted=/run/infrakit-reconnect.restarted
+isolated=0 restarted=/run/infrakit-reconnect.restarted
 while :; do
   # shellcheck disable=SC2046 # A list of words.
   set -- $(systemctl -q is-active docker &&
