@@ -91,7 +91,8 @@ pub(super) struct Reconciler<W> {
     interruptions: BTreeMap<InstanceRef, Timestamp>,
     /// The flavors and last descriptions of members that are missing from the listings.
     last_seen: BTreeMap<InstanceRef, (model::Part, model::Description)>,
-    always_blocked: blocked::AlwaysBlocked,
+    /// When a slot has had too many machines with a blocked address.
+    always_blocked: BTreeMap<Slot, Timestamp>,
     reviews: Reviews,
     inspections: Inspections,
     comparing: BTreeSet<(Revision, Revision)>,
@@ -175,7 +176,7 @@ impl<W: World> Reconciler<W> {
             failed: BTreeSet::new(),
             interruptions: BTreeMap::new(),
             last_seen: BTreeMap::new(),
-            always_blocked: Default::default(),
+            always_blocked: BTreeMap::new(),
             reviews: Reviews::default(),
             inspections: Default::default(),
             comparing: BTreeSet::new(),

@@ -173,7 +173,9 @@ async fn a_pool_with_its_own_version_keeps_its_template_when_the_clusters_versio
 
 #[test]
 fn a_shortage_of_hosts_is_not_blamed_on_a_machine_type() {
-    let provider = "ssh, Hosts: [{name: a, address: 192.0.2.1}]";
+    let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+    let provider =
+        &format!("ssh, Files: {{key-file: k}}, Hosts: [{{name: a, address: 192.0.2.1, host_key: {key}}}]");
     let file = read_file(
         &FILE.replace("digitalocean, Properties: {region: fra1, size: small, image: debian}", provider),
     );

@@ -10,25 +10,19 @@ use spi::Verdict;
 use super::Reconciler;
 use crate::world::World;
 
-/// The slots that have had too many machines with a blocked address, and when.
-#[derive(Default)]
-pub(super) struct AlwaysBlocked(BTreeMap<Slot, Timestamp>);
-
-impl AlwaysBlocked {
-    /// Whether `slot` is past the limit. If so, its machines leave `blocked`, from which the planner replaces them.
-    fn gives_up_on(
-        &mut self,
-        slot: &Slot,
-        blocked: &mut BTreeMap<InstanceRef, (Slot, Timestamp)>,
-        now: Timestamp,
-    ) -> bool {
-        self.0.retain(|_, at| now.since(*at) < REMEDIES_WINDOW);
-        if blocked.values().filter(|(it, _)| it == slot).count() > MAX_BLOCKED_MACHINES {
-            self.0.insert(slot.clone(), now);
-        }
-        blocked.retain(|_, (it, _)| !self.0.contains_key(it));
-        self.0.contains_key(slot)
+/// Whether `slot` is past the limit. If so, its machines leave `blocked`, from which the planner replaces them.
+fn gives_up_on(
+    slot: &Slot,
+    blocked: &mut BTreeMap<InstanceRef, (Slot, Timestamp)>,
+    always_blocked: &mut BTreeMap<Slot, Timestamp>,
+    now: Timestamp,
+) -> bool {
+    always_blocked.retain(|_, at| now.since(*at) < REMEDIES_WINDOW);
+    if blocked.values().filter(|(it, _)| it == slot).count() > MAX_BLOCKED_MACHINES {
+        always_blocked.insert(slot.clone(), now);
     }
+    blocked.retain(|_, (it, _)| !always_blocked.contains_key(it));
+    always_blocked.contains_key(slot)
 }
 
 impl<W: World> Reconciler<W> {
@@ -51,7 +45,7 @@ impl<W: World> Reconciler<W> {
         blocked.retain(|it, (_, at)| now.since(*at) < REMEDIES_WINDOW || group.occupied(it).is_some());
         blocked.entry(instance.clone()).or_insert((boot.seat.slot.clone(), now));
         // Other addresses have not helped, so this is an ordinary failed boot.
-        if self.always_blocked.gives_up_on(&boot.seat.slot, blocked, now) {
+        if gives_up_on(&boot.seat.slot, blocked, &mut self.always_blocked, now) {
             return Some(verdict);
         }
         let message = "a download site blocks its address, so it is being replaced";
@@ -67,12 +61,12 @@ mod tests {
 
     #[test]
     fn a_slot_gets_two_replacements_for_blocked_addresses_in_an_hour() {
-        let mut always_blocked = AlwaysBlocked::default();
+        let mut always_blocked = BTreeMap::new();
         let mut blocked = BTreeMap::new();
         let mut is_replaced = |id: &str, slot: u32, now: Timestamp| {
             let instance = InstanceRef::of_any_plugin(&InstanceId::new(id));
             blocked.insert(instance.clone(), (Slot::Ordinal(slot), now));
-            let gives_up = always_blocked.gives_up_on(&Slot::Ordinal(slot), &mut blocked, now);
+            let gives_up = gives_up_on(&Slot::Ordinal(slot), &mut blocked, &mut always_blocked, now);
             assert_eq!(blocked.contains_key(&instance), !gives_up);
             !gives_up
         };
