@@ -31,7 +31,7 @@ use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
 
 pub use crate::problem::nearest;
-pub use encoding::decode_text;
+pub use encoding::{decode_text, decode_text_lossy};
 pub use options::Setting;
 pub use spot::Spot;
 pub use version::Yaml;

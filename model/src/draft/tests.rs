@@ -295,7 +295,8 @@ fn what_is_no_spec_gets_one_clear_sentence() {
     let rubbish = read("f", &[0x7f, b'E', b'L', b'F', 0xff, 0xfe], Yaml::Unsaid).expect_err("rubbish");
     assert_eq!(
         rubbish.to_string(),
-        "f:1:5: not valid UTF-8 at byte 5: the file is binary, or uses another encoding such as Windows-1252; save the file as UTF-8"
+        "f:1:5: not valid UTF-8 text: the file is binary, or has another encoding, such as Windows-1252, UTF-32, or UTF-16 \
+         without a byte-order mark; save the file as UTF-8"
     );
     let large = read("f", &vec![b'x'; 10 << 20], Yaml::Unsaid).expect_err("too large");
     assert!(large.to_string().contains("larger than the limit of 4194304 bytes"), "{large}");
