@@ -36,7 +36,7 @@ pub(crate) fn of_spec() -> Vec<Field> {
 
 /// The schema of each kind other than group. It rejects no name, because the managers match names in any case.
 pub(crate) fn kind_schemas() -> serde_json::Map<String, Value> {
-    serde_json::from_str(include_str!("kinds.schema.json")).expect("a test parses it")
+    serde_json::from_str(model::draft::KIND_SCHEMAS).expect("a test parses it")
 }
 
 /// Each kind other than group, followed by its fields, such as `autoscaler.Max` and `ingress.options.DrainTimeout`.

@@ -40,6 +40,9 @@ pub use version::Yaml;
 /// properties. The reader tells more: what contradicts itself, and what readers of YAML do not agree on.
 pub const SCHEMA: &str = include_str!("draft/group.schema.json");
 
+/// The JSON Schema of each other kind, by its name. Its references point into [`SCHEMA`].
+pub const KIND_SCHEMAS: &str = include_str!("draft/kinds.schema.json");
+
 /// The largest accepted file: eight of the largest specs.
 pub const LARGEST_FILE: usize = 8 * GroupSpec::LARGEST;
 
