@@ -35,19 +35,10 @@ pub fn takeovers(all: &[objects::takeover::Takeover]) -> Vec<pb::Takeover> {
 /// The spec in a message, if it is valid.
 pub fn object_spec_from(spec: &pb::ObjectSpec) -> Result<ObjectSpec, Error> {
     let key = objects::key(&spec.name).map_err(|why| Error::new(Code::Invalid, why))?;
-    let invalid = |why: String| {
+    model::draft::object_from_json(&key, &spec.properties, &spec.options).map_err(|list| {
         Error::new(Code::Invalid, format!("the spec of {} is not valid", spec.name))
-            .cause(problem::excerpt(&why))
-    };
-    let parsed = |text: &str| {
-        if text.is_empty() {
-            Ok(Value::Null)
-        } else {
-            serde_json::from_str(text).map_err(|it| invalid(it.to_string()))
-        }
-    };
-    let checked = objects::check(key, parsed(&spec.properties)?, parsed(&spec.options)?);
-    checked.map(|(spec, _)| spec).map_err(|list| invalid(Problems { file: String::new(), list }.to_string()))
+            .cause(problem::excerpt(&Problems { file: String::new(), list }.to_string()))
+    })
 }
 
 /// A spec as a spec file has it.

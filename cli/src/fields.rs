@@ -1,5 +1,6 @@
 //! The fields of a JSON Schema as a flat list, for `infrakit explain` and the reference pages.
 
+use model::draft::forms;
 use serde_json::Value;
 
 /// One field of a spec, or one property of a plugin.
@@ -68,24 +69,17 @@ pub(crate) fn of_plugin(schema: &Value) -> Vec<Field> {
     fields
 }
 
-/// A schema, what it refers to, and its alternatives.
-fn forms<'a>(root: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
-    let referred = schema["$ref"].as_str().and_then(|it| root.pointer(it.strip_prefix('#')?));
-    let alternatives =
-        ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|key| schema[key].as_array()).flatten();
-    [schema]
-        .into_iter()
-        .chain(referred.into_iter().chain(alternatives).flat_map(|it| forms(root, it)))
-        .collect()
-}
-
 fn add_below(root: &Value, schema: &Value, path: &str, fields: &mut Vec<Field>) {
     for form in forms(root, schema) {
         if form["items"].is_object() {
             add_below(root, &form["items"], &format!("{path}[]"), fields);
         }
-        for (name, field) in form["properties"].as_object().into_iter().flatten() {
-            let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+        let named =
+            form["properties"].as_object().into_iter().flatten().map(|(name, it)| (name.as_str(), it));
+        // The title stands for a key that the user chooses.
+        let entry = &form["additionalProperties"];
+        for (name, field) in named.chain(entry["title"].as_str().map(|title| (title, entry))) {
+            let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
             if fields.iter().any(|it| it.path == path) {
                 continue;
             }

@@ -204,6 +204,9 @@ fn add_below(dir: PathBuf, visited: &mut BTreeSet<PathBuf>, found: &mut Vec<Path
     Ok(())
 }
 
+#[cfg(all(test, feature = "providers"))]
+mod respelling;
+
 #[cfg(test)]
 mod tests {
     use model::Allocation;

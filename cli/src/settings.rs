@@ -72,6 +72,12 @@ fn renamed<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
     start.get_arguments().find(had)?.get_long()
 }
 
+fn is_flag(command: &Command, option: &str) -> bool {
+    let start = command.find_subcommand("manager").and_then(|it| it.find_subcommand("start"));
+    let mut all = start.into_iter().chain([command]).flat_map(Command::get_arguments);
+    all.any(|it| it.get_long() == Some(option) && !it.get_action().takes_values())
+}
+
 /// Reads a file: each option with its values. All problems are reported together, each with its line.
 fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<String>)>, Failure> {
     let invalid = |what: String| {
@@ -101,6 +107,10 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
                 if values.iter().any(|it| it.starts_with("~/")) && !std::path::Path::new("~").exists() =>
             {
                 problems.push(format!("{at}: `~` is not expanded in `{key}`; write the full path"));
+            }
+            Some(values) if is_flag(command, key) => {
+                let spelled = |it: &String| draft::truth(it).map_or_else(|| it.clone(), |it| it.to_string());
+                settings.push((key.to_owned(), values.iter().map(spelled).collect()));
             }
             Some(values) => settings.push((key.to_owned(), values.clone())),
             None => problems

@@ -1,6 +1,6 @@
 //! What a manager knows of itself and of its machine.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -9,6 +9,7 @@ use raft::Replica;
 use tokio::sync::watch;
 
 use crate::cluster::backup::{self, Schedule};
+use crate::cluster::config::Config;
 use crate::cluster_backup;
 use crate::observability::metrics::Metrics;
 
@@ -17,6 +18,7 @@ use crate::observability::metrics::Metrics;
 pub(crate) struct About {
     data_dir: Arc<Path>,
     backups: Option<Schedule>,
+    pub(crate) plugin_schemas: model::draft::PluginSchemas,
     started_ms: u64,
     replica: Replica,
     metrics: Metrics,
@@ -26,17 +28,13 @@ pub(crate) struct About {
 
 impl About {
     /// Of a manager that starts now.
-    pub(crate) fn new(
-        data_dir: PathBuf,
-        backups: Option<Schedule>,
-        replica: Replica,
-        metrics: Metrics,
-    ) -> Self {
+    pub(crate) fn new(config: &Config, replica: Replica, metrics: Metrics) -> Self {
         let started_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
         Self {
-            data_dir: data_dir.into(),
-            backups,
+            data_dir: config.data_dir.as_path().into(),
+            backups: config.backups.clone(),
+            plugin_schemas: config.plugin_schemas,
             started_ms,
             replica,
             metrics,

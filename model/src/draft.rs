@@ -3,6 +3,7 @@
 //! Accepts JSON and YAML, which are distinguished automatically, and the three forms of a group of
 //! Docker's InfraKit: `v1` (`kind: group`), legacy (`ID`, `Properties`) and the list form.
 
+mod conform;
 mod diagnose;
 mod encoding;
 mod group;
@@ -13,6 +14,7 @@ mod options;
 mod reader;
 mod rules;
 mod scalar;
+mod shape;
 mod spot;
 mod suspect;
 mod takeover;
@@ -22,26 +24,24 @@ mod yaml;
 
 use std::ops::ControlFlow;
 
+use self::conform::Conformer;
 use self::diagnose::Refusal;
 use self::tree::{Tree, Value};
 use self::yaml::Limits;
 use crate::group::spec::GroupSpec;
+use crate::ids::ObjectKey;
 use crate::objects::ObjectSpec;
 use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
 
 pub use crate::problem::nearest;
+pub use conform::{KIND_SCHEMAS, PluginSchemas, SCHEMA, hosts_schema};
 pub use encoding::{decode_text, decode_text_lossy};
 pub use options::Setting;
-pub use spot::Spot;
+pub use scalar::truth;
+pub use shape::{Shape, forms};
+pub use spot::{Document, Spot};
 pub use version::Yaml;
-
-/// The JSON Schema of files with groups, for editors. An object with the keyword `x-infrakit-plugin` names a plugin, and has its
-/// properties. The reader tells more: what contradicts itself, and what readers of YAML do not agree on.
-pub const SCHEMA: &str = include_str!("draft/group.schema.json");
-
-/// The JSON Schema of each other kind, by its name. Its references point into [`SCHEMA`].
-pub const KIND_SCHEMAS: &str = include_str!("draft/kinds.schema.json");
 
 /// The largest accepted file: eight of the largest specs.
 pub const LARGEST_FILE: usize = 8 * GroupSpec::LARGEST;
@@ -73,12 +73,18 @@ pub struct Converted {
 /// What to do about an unrendered template in a file that a command reads.
 const RENDER_WITH_FLAGS: &str = "pass `--var NAME=VALUE` or `--template` to render it, or quote the value if the braces are meant for a plugin";
 
-/// Reads specs from `bytes`; `file` only names them in messages.
+/// The same as [`read_with`] without the schema of any plugin.
 pub fn read(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Draft, Problems> {
+    read_with(file, bytes, yaml, |_| None)
+}
+
+/// Reads specs from `bytes`; `file` only names them in messages.
+pub fn read_with(file: &str, bytes: &[u8], yaml: Yaml, plugins: PluginSchemas) -> Result<Draft, Problems> {
     let ((specs, parts, objects, takeovers), warnings) =
         load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
             let mut specs = Vec::new();
-            source.with_known_keys().each_document(yaml, &mut |tree| {
+            source.with_known_keys().each_document(yaml, &mut |mut tree| {
+                Conformer::new(notes, plugins).specs(&mut tree.root);
                 group::decode(&tree, notes, &mut specs);
                 if notes.problems.len() > MAX_PROBLEMS {
                     ControlFlow::Break(())
@@ -108,6 +114,40 @@ pub fn to_json(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Converted, Proble
         Ok(tree.json(&tree.root))
     })?;
     Ok(Converted { json, warnings })
+}
+
+/// The same for a file that has a JSON Schema, which decides the types of its values.
+pub fn to_document(file: &str, bytes: &[u8], schema: &serde_json::Value) -> Result<Document, Problems> {
+    let (document, _) = load(file, bytes, "render it first with `infrakit template`", |source, notes| {
+        let mut tree = source.document(Yaml::Unsaid)?.ok_or_else(no_document)?;
+        Conformer::new(notes, |_| None).file(&mut tree.root, schema);
+        Ok(Document { json: tree.json(&tree.root), root: tree.root })
+    })?;
+    Ok(document)
+}
+
+/// Reads an object whose `properties` and `options` are JSON texts, as it would be read from a file.
+pub fn object_from_json(
+    key: &ObjectKey,
+    properties: &str,
+    options: &str,
+) -> Result<ObjectSpec, Vec<Problem>> {
+    let unplaced =
+        |list: Vec<Problem>| Vec::from_iter(list.into_iter().map(|it| Problem { place: None, ..it }));
+    let mut parts = Vec::new();
+    for (name, text) in [("properties", properties), ("options", options)] {
+        let text = if text.is_empty() { "null" } else { text };
+        serde_json::from_str::<serde_json::Value>(text).map_err(|it| vec![whole(it.to_string(), "")])?;
+        parts.push(format!("\"{name}\":{text}"));
+    }
+    let mut tree = json::parse(&format!("{{{}}}", parts.join(","))).map_err(|it| unplaced(vec![it]))?;
+    let mut notes = notes::Notes::default();
+    Conformer::new(&mut notes, |_| None).object(&mut tree.root, key.kind.as_str(), "");
+    if !notes.problems.is_empty() {
+        return Err(unplaced(notes.problems));
+    }
+    let fields = ["properties", "options"].map(|it| tree.root.get(it));
+    object::decode(&tree, key.clone(), (&tree.root, ""), fields).map(|(spec, _)| spec).map_err(unplaced)
 }
 
 /// Every document of a file as JSON, whatever is in it.

@@ -40,7 +40,7 @@ impl Millis {
     }
 
     /// Parses a Go duration (`300ms`, `1m30s`, `1.5h`), as in specs: in whole nanoseconds, as Go does. Unlike Go, it also accepts
-    /// days of 24 hours (`7d`, `1d12h`).
+    /// days, weeks and years (`1d12h`, `2w`), and units in words (`30 days`).
     ///
     /// Spans below a millisecond are rounded up, so that a positive wait never becomes none.
     pub fn parse_go(text: &str) -> Result<Self, String> {
@@ -65,15 +65,14 @@ impl Millis {
             let number = &rest[..digits];
             rest = &rest[digits..];
             let unit_end = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
-            let unit = match &rest[..unit_end] {
-                "ns" => 1,
-                "us" | "µs" | "μs" => 1000,
-                "ms" => 1_000_000,
-                "s" => 1_000_000_000,
-                "m" => 60_000_000_000,
-                "h" => 3_600_000_000_000,
-                "d" => 86_400_000_000_000,
-                _ => return Err(bad()),
+            let unit = match rest[..unit_end].trim() {
+                // Minutes in upper case, or months.
+                "M" => {
+                    return Err(format!(
+                        "`{text}` is ambiguous: write `m` for minutes, or a number of days, such as `30d`"
+                    ));
+                }
+                word => nanos_of(word).ok_or_else(bad)?,
             };
             nanos = nanos.saturating_add(times(number, unit).ok_or_else(bad)?);
             rest = &rest[unit_end..];
@@ -84,6 +83,24 @@ impl Millis {
         }
         Ok(Millis(nanos.div_ceil(1_000_000) as u64))
     }
+}
+
+/// The length of a unit, which is a symbol or a word in any case. As in Prometheus, a year has 365 days.
+fn nanos_of(unit: &str) -> Option<u128> {
+    const SECOND: u128 = 1_000_000_000;
+    const DAY: u128 = 86_400 * SECOND;
+    Some(match unit.to_ascii_lowercase().as_str() {
+        "ns" => 1,
+        "us" | "µs" | "μs" => 1000,
+        "ms" => 1_000_000,
+        "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
+        "m" | "min" | "mins" | "minute" | "minutes" => 60 * SECOND,
+        "h" | "hr" | "hrs" | "hour" | "hours" => 3600 * SECOND,
+        "d" | "day" | "days" => DAY,
+        "w" | "week" | "weeks" => 7 * DAY,
+        "y" | "year" | "years" => 365 * DAY,
+        _ => return None,
+    })
 }
 
 /// So many times a unit, for a decimal such as `1`, `1.5`, `.5` or `1.`; what is less than one is dropped. None if it is
@@ -186,6 +203,9 @@ mod tests {
             ("7d", 604_800_000, "168h0m0s"),
             ("1d12h", 129_600_000, "36h0m0s"),
             ("0.5d", 43_200_000, "12h0m0s"),
+            ("2w", 1_209_600_000, "336h0m0s"),
+            ("1Y", 31_536_000_000, "8760h0m0s"),
+            ("1 Hour 30min", 5_400_000, "1h30m0s"),
         ] {
             let read = Millis::parse_go(text).expect(text);
             assert_eq!(read, Millis(ms), "{text}");
@@ -195,10 +215,22 @@ mod tests {
     }
 
     #[test]
-    fn what_go_refuses_as_a_duration_is_refused() {
-        for text in
-            ["", "10", "s", "1 s", "1x", "-1s", "1e3s", "..s", "99999999999h", "d", "1w", "1day", "106752d"]
-        {
+    fn a_duration_without_one_meaning_is_refused() {
+        for text in [
+            "",
+            "10",
+            "s",
+            "1 2s",
+            "1x",
+            "-1s",
+            "1e3s",
+            "..s",
+            "99999999999h",
+            "d",
+            "3M",
+            "1 month",
+            "106752d",
+        ] {
             assert!(Millis::parse_go(text).is_err(), "{text}");
         }
     }

@@ -437,6 +437,7 @@ fn configure(mut start: ManagerStart, global: &Global) -> Result<Config, Failure
         instance: start.instance.map(|id| Machine::new(InstanceId::new(id), instance_plugin)),
         plugins_dir: plugins_dir(global)?,
         plugin_deadline,
+        plugin_schemas: builtin::SCHEMAS,
         profile: match start.profile {
             Profile::Default => Timing::Default,
             Profile::Fast => Timing::Fast,

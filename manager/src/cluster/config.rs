@@ -27,6 +27,8 @@ pub struct Config {
     pub plugins_dir: PathBuf,
     /// The timeout of a plugin call.
     pub plugin_deadline: Duration,
+    /// The schemas with which it reads plugins' properties in a spec file.
+    pub plugin_schemas: model::draft::PluginSchemas,
     /// The election timing.
     pub profile: Profile,
     /// What to do with a new data directory.

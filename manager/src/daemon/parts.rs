@@ -52,8 +52,7 @@ impl Parts {
         ));
         let assessments = Assessments::default();
         let outages = watch::Sender::new(None);
-        let about =
-            About::new(config.data_dir.clone(), config.backups.clone(), replica.clone(), metrics.clone());
+        let about = About::new(config, replica.clone(), metrics.clone());
         Self { replica, tls, dial, me, clock, metrics, world, assessments, gate, members, outages, about }
     }
 

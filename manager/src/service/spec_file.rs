@@ -2,7 +2,7 @@
 
 use api::proto::spec_files_server::SpecFiles;
 use api::{Code, Error, PlanFile, proto as pb};
-use model::draft::{self, Draft, Yaml};
+use model::draft::{self, Draft, PluginSchemas, Yaml};
 use model::objects::cluster::ConfirmedBy;
 use model::problem::{Place, excerpt};
 use model::{GroupId, Problem, Problems, Revision, Role, State};
@@ -30,7 +30,7 @@ impl SpecFiles for Service {
         let asks_plugins = role(&request) >= Role::Operator;
         let pb::PlanSpecFileRequest { text, allow_missing_plugins, apply_set, prune } = request.into_inner();
         let rejected = |problems| Ok(Response::new(pb::SpecFilePlan { problems, ..Default::default() }));
-        let draft = match parse(text).await? {
+        let draft = match parse(text, self.about.plugin_schemas).await? {
             Ok(draft) => draft,
             Err(problems) => return rejected(problems.list.iter().map(problem).collect()),
         };
@@ -63,7 +63,7 @@ impl SpecFiles for Service {
         let (by, asked) = (principal(&request), request.into_inner());
         let id = api::request_id(&asked.request_id)?;
         confirmations(&asked.confirm, &[ConfirmedBy::User])?;
-        let draft = parse(asked.text).await?.map_err(|problems| {
+        let draft = parse(asked.text, self.about.plugin_schemas).await?.map_err(|problems| {
             let first =
                 problems.to_string().lines().take(MAX_PROBLEMS_IN_ERROR).map(excerpt).collect::<Vec<_>>();
             Error::new(Code::Invalid, "the spec file is not valid")
@@ -121,10 +121,11 @@ impl SpecFiles for Service {
     }
 }
 
-async fn parse(text: String) -> Result<Result<Draft, Problems>, Error> {
+async fn parse(text: String, plugins: PluginSchemas) -> Result<Result<Draft, Problems>, Error> {
     // YAML aliases can expand a short file to the largest size.
     super::queue::take_turn_if(text.contains('&') && text.contains('*')).await?;
-    let parsed = tokio::task::spawn_blocking(move || draft::read("", text.as_bytes(), Yaml::Unsaid));
+    let parsed =
+        tokio::task::spawn_blocking(move || draft::read_with("", text.as_bytes(), Yaml::Unsaid, plugins));
     parsed
         .await
         .map_err(|error| Error::new(Code::Internal, "cannot read the spec file").cause(error.to_string()))

@@ -30,7 +30,13 @@ pub(super) fn parse(text: &str) -> Result<Tree, Problem> {
     })?;
     let lines = Lines::of(text);
     let root = parsed.value.map_or(
-        Node { place: Place { line: 1, column: 1 }, value: Value::Null, range: 0..0, remark: None },
+        Node {
+            place: Place { line: 1, column: 1 },
+            value: Value::Null,
+            range: 0..0,
+            plain: None,
+            remark: None,
+        },
         |value| from_json(value, &lines),
     );
     // The parser accepts more than JSON, such as a form feed between values. Such a source must not be copied to a plugin.
@@ -74,7 +80,7 @@ fn from_json(value: ast::Value<'_>, lines: &Lines<'_>) -> Node {
             ),
         ),
     };
-    Node { place: lines.place(range.start), value, range: range.start..range.end, remark: None }
+    Node { place: lines.place(range.start), value, range: range.start..range.end, plain: None, remark: None }
 }
 
 /// Finds the line and column of offsets.

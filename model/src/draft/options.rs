@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::tree::{Node, Remark, Tree, Value};
+use super::tree::{Node, Tree, Value};
 use crate::problem::{Place, Problem};
 
 /// One option of a file.
@@ -14,7 +14,7 @@ pub struct Setting {
     pub values: Option<Vec<String>>,
 }
 
-/// The options of a document, or everything on which readers of YAML do not agree.
+/// The options of a document, or its problems.
 pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
     let entries = match &tree.root.value {
         Value::Mapping(entries) => entries,
@@ -43,12 +43,8 @@ pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
             _ => Vec::new(),
         };
         for node in std::iter::once(node).chain(inner) {
-            if let Some(remark) = node.remark.as_ref().filter(|it| it.is_refused && !is_one_text(node, it)) {
-                wrong(
-                    remark.place,
-                    remark.what.clone(),
-                    "quote the value if it is a string, or write `true`, `false` or a decimal number",
-                );
+            if let Some(remark) = node.remark.as_ref().filter(|it| it.is_refused && node.is_tagged()) {
+                wrong(remark.place, remark.what.clone(), "remove the tag");
             }
         }
         settings.push(Setting { place: key.place, key: key.name.clone(), values: values(node) });
@@ -57,26 +53,11 @@ pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
 }
 
 fn values(node: &Node) -> Option<Vec<String>> {
+    let text = |node: &Node| node.as_typed().map(str::to_owned);
     match &node.value {
         Value::Null => Some(Vec::new()),
-        Value::Sequence(items) => items.iter().map(|it| text(&it.value)).collect(),
-        _ => text(&node.value).map(|text| vec![text]),
-    }
-}
-
-/// Whether both meanings are the same text, which is all that an option has: the name `5e9005997445` of a machine is a number for
-/// some.
-fn is_one_text(node: &Node, remark: &Remark) -> bool {
-    let (newer, older) = (text(&node.value), remark.older.as_ref().map(text));
-    newer.is_some() && older == Some(newer)
-}
-
-fn text(value: &Value) -> Option<String> {
-    match value {
-        Value::Bool(it) => Some(it.to_string()),
-        Value::Number(number) => Some(number.clone()),
-        Value::String(text) => Some(text.clone()),
-        Value::Null | Value::Sequence(_) | Value::Mapping(_) => None,
+        Value::Sequence(items) => items.iter().map(text).collect(),
+        _ => text(node).map(|text| vec![text]),
     }
 }
 
@@ -85,18 +66,11 @@ mod tests {
     use crate::draft::options;
 
     #[test]
-    fn a_name_that_some_take_for_a_number_is_a_name() {
-        for (written, read) in [
-            ("5e9005997445", Some("5e9005997445")),
-            ("\"0123\"", Some("0123")),
-            ("m-1", Some("m-1")),
-            // Octal for some.
-            ("0123", None),
-            ("on", None),
-        ] {
-            let settings = options("f", format!("instance: {written}\n").as_bytes());
-            let value = settings.ok().map(|it| it[0].values.clone().expect("a text").remove(0));
-            assert_eq!(value.as_deref(), read, "{written}");
+    fn a_value_is_read_as_it_was_typed() {
+        for written in ["5e9005997445", "m-1", "0123", "2.0", "on", "True"] {
+            let settings = options("f", format!("instance: {written}\n").as_bytes()).expect(written);
+            assert_eq!(settings[0].values, Some(vec![written.to_owned()]));
         }
+        assert!(options("f", b"instance: !Ref machine\n").is_err());
     }
 }

@@ -59,22 +59,11 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn whole_number(&mut self, node: &'a Node, path: &str) -> Option<u32> {
-        if matches!(&node.value, Value::String(text) if text.parse::<u32>().is_ok()) {
-            self.notes.wrong(
-                node.place,
-                path,
-                "expected a whole number, found a string",
-                "remove the quotes",
-            );
-            return None;
-        }
         let Value::Number(text) = &node.value else {
             self.mistyped(node, path, "a whole number");
             return None;
         };
-        // Programs that have only floating-point numbers write 3 as `3.0`.
-        let whole = text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
-        match whole.map_or(text.as_str(), |(whole, _)| whole).parse::<u32>() {
+        match text.parse::<u32>() {
             Ok(number) => Some(number),
             Err(_) => {
                 self.notes.wrong(
@@ -116,8 +105,8 @@ impl<'a> Reader<'a> {
         self.notes.wrong(node.place, path, format!("expected {desired}, found {}", node.value.kind()), "");
     }
 
-    /// Sorts a map's entries by the names that are known. Names match exactly, or apart from case
-    /// with a warning; anything else is a problem with the nearest name as its remedy.
+    /// Sorts a map's entries by the names that are known. Names match in any case. Anything else is a problem, with the
+    /// nearest name as its remedy.
     pub(super) fn fields(
         &mut self,
         node: &'a Node,
@@ -135,31 +124,21 @@ impl<'a> Reader<'a> {
         let mut misnamed = Vec::new();
         for (key, value) in entries {
             let here = join(path, &key.name);
-            let name = match known.iter().find(|name| **name == key.name) {
-                Some(name) => *name,
-                None => match known.iter().find(|name| name.eq_ignore_ascii_case(&key.name)) {
-                    Some(name) => {
-                        let what = format!("`{}` is read as `{name}`", key.name);
-                        self.notes.warn(key.place, &here, what, format!("write `{name}`"));
-                        *name
-                    }
-                    None => {
-                        if self.notes.problems.len() > MAX_PROBLEMS {
-                            continue;
-                        }
-                        let is_absent =
-                            |name: &&str| !entries.iter().any(|(key, _)| key.name.eq_ignore_ascii_case(name));
-                        let ours = from_kubernetes(&key.name, known).filter(is_absent);
-                        misnamed.extend(ours);
-                        let remedy = match (ours, nearest(&key.name, known)) {
-                            (Some(name), _) => format!("rename it to `{name}`"),
-                            (None, Some(name)) => format!("did you mean `{name}`?"),
-                            (None, None) => format!("known fields: {}", known.join(", ")),
-                        };
-                        self.notes.wrong(key.place, &here, format!("unknown field `{}`", key.name), remedy);
-                        continue;
-                    }
-                },
+            let Some(&name) = known.iter().find(|name| name.eq_ignore_ascii_case(&key.name)) else {
+                if self.notes.problems.len() > MAX_PROBLEMS {
+                    continue;
+                }
+                let is_absent =
+                    |name: &&str| !entries.iter().any(|(key, _)| key.name.eq_ignore_ascii_case(name));
+                let ours = from_kubernetes(&key.name, known).filter(is_absent);
+                misnamed.extend(ours);
+                let remedy = match (ours, nearest(&key.name, known)) {
+                    (Some(name), _) => format!("rename it to `{name}`"),
+                    (None, Some(name)) => format!("did you mean `{name}`?"),
+                    (None, None) => format!("known fields: {}", known.join(", ")),
+                };
+                self.notes.wrong(key.place, &here, format!("unknown field `{}`", key.name), remedy);
+                continue;
             };
             if found.iter().any(|(other, _)| *other == name) {
                 self.notes.wrong(key.place, &here, format!("`{name}` is repeated"), "remove the duplicate");

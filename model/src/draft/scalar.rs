@@ -124,7 +124,7 @@ fn without_line_ends(text: &str) -> Cow<'_, str> {
     if text.contains(char::is_whitespace) { text.split_whitespace().collect() } else { text.into() }
 }
 
-fn is_whole(number: &str) -> bool {
+pub(super) fn is_whole(number: &str) -> bool {
     number.strip_prefix('-').unwrap_or(number).bytes().all(|digit| digit.is_ascii_digit())
 }
 
@@ -163,6 +163,15 @@ fn newer_plain(text: &str) -> Result<Value, String> {
 /// The words of yaml.v2 for true and false, beside those of YAML 1.2.
 const TRUE: [&str; 8] = ["y", "Y", "yes", "Yes", "YES", "on", "On", "ON"];
 const FALSE: [&str; 8] = ["n", "N", "no", "No", "NO", "off", "Off", "OFF"];
+
+/// The meaning of a word, in any case, where only true or false can be meant.
+pub fn truth(word: &str) -> Option<bool> {
+    match word.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
+    }
+}
 
 fn older_plain(text: &str) -> Value {
     if TRUE.contains(&text) {

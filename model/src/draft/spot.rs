@@ -1,4 +1,4 @@
-//! The place of a plugin in a file, for problems that are found later.
+//! Places in a file, for problems that are found later.
 
 use std::sync::Arc;
 
@@ -26,6 +26,20 @@ impl Spot {
             }
             _ => (self.place, self.path.clone()),
         }
+    }
+}
+
+/// A file as JSON, which still knows where its values are.
+pub struct Document {
+    /// One JSON value.
+    pub json: String,
+    pub(super) root: Node,
+}
+
+impl Document {
+    /// The place of a value by its path, such as `[0].port`.
+    pub fn place(&self, path: &str) -> Place {
+        find(&self.root, self.root.place, path)
     }
 }
 

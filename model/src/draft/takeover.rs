@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
         for (logical_id, node) in entries {
             match &node.value {
                 Value::String(id) => imports.push(Import { instance: id[..].into(), logical_id }),
-                _ => self.mistyped(node, path, "an instance ID in quotes"),
+                _ => self.mistyped(node, path, "an instance ID"),
             }
         }
         imports

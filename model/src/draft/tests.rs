@@ -1,3 +1,4 @@
+mod conform;
 mod limits;
 mod saved;
 mod schema;

@@ -16,8 +16,10 @@ pub(super) struct Tree {
 pub(super) struct Node {
     pub(super) place: Place,
     pub(super) value: Value,
-    /// Where its text stands; for JSON only.
+    /// Where its text stands in a JSON source. It is empty for YAML, and once the value has been rewritten.
     pub(super) range: Range<usize>,
+    /// The characters of a YAML scalar without quotes and tags, unless all YAML versions read it as a string.
+    pub(super) plain: Option<Box<str>>,
     /// What readers of YAML do not agree on.
     pub(super) remark: Option<Box<Remark>>,
 }
@@ -67,6 +69,62 @@ impl Node {
     pub(super) fn taken(&self) -> &Value {
         self.remark.as_ref().and_then(|remark| remark.older.as_ref()).unwrap_or(&self.value)
     }
+
+    pub(super) fn as_text(&self) -> Option<&str> {
+        if let Value::String(text) = &self.value { Some(text) } else { None }
+    }
+
+    /// The characters of a scalar other than null, as they were typed.
+    pub(super) fn as_typed(&self) -> Option<&str> {
+        let text = match &self.value {
+            Value::Null | Value::Sequence(_) | Value::Mapping(_) => return None,
+            Value::Bool(true) => "true",
+            Value::Bool(false) => "false",
+            Value::Number(text) | Value::String(text) => text,
+        };
+        Some(self.plain.as_deref().unwrap_or(text))
+    }
+
+    /// Whether its key has nothing after it, not even `null`.
+    pub(super) fn is_bare(&self) -> bool {
+        self.value == Value::Null && self.plain.as_deref() == Some("")
+    }
+
+    /// Whether it has a tag on which the YAML versions disagree.
+    pub(super) fn is_tagged(&self) -> bool {
+        self.remark.is_some() && self.plain.is_none()
+    }
+
+    /// The value of a map's key, in any case.
+    pub(super) fn get(&self, name: &str) -> Option<&Node> {
+        let Value::Mapping(entries) = &self.value else { return None };
+        entries.iter().find(|(key, _)| key.name.eq_ignore_ascii_case(name)).map(|(_, node)| node)
+    }
+
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
+        let Value::Mapping(entries) = &mut self.value else { return None };
+        entries.iter_mut().find(|(key, _)| key.name.eq_ignore_ascii_case(name)).map(|(_, node)| node)
+    }
+
+    pub(super) fn replace(&mut self, value: Value) {
+        *self = Self { place: self.place, value, range: 0..0, plain: None, remark: None };
+    }
+
+    pub(super) fn mark_rewritten(&mut self) {
+        self.range = 0..0;
+    }
+
+    /// Marks a list or a map as rewritten if one of its values is.
+    pub(super) fn inherit_rewrites(&mut self) {
+        let has_rewrites = match &self.value {
+            Value::Sequence(items) => items.iter().any(|it| it.range.is_empty()),
+            Value::Mapping(entries) => entries.iter().any(|(_, it)| it.range.is_empty()),
+            _ => false,
+        };
+        if has_rewrites {
+            self.mark_rewritten();
+        }
+    }
 }
 
 impl Value {
@@ -98,14 +156,9 @@ impl Tree {
     /// The JSON text of `node`, as properties have it: cut from the source where that was JSON, so that the digits and
     /// escapes stay the author's; only insignificant white space goes.
     pub(super) fn json(&self, node: &Node) -> String {
-        match &self.source {
-            Some(source) => without_blanks(&source[node.range.clone()]),
-            None => {
-                let mut out = String::new();
-                write_json(&mut out, node);
-                out
-            }
-        }
+        let mut out = String::new();
+        write_json(&mut out, node, self.source.as_deref());
+        out
     }
 }
 
@@ -126,7 +179,10 @@ fn without_blanks(json: &str) -> String {
     out
 }
 
-fn write_json(out: &mut String, node: &Node) {
+fn write_json(out: &mut String, node: &Node, source: Option<&str>) {
+    if let Some(source) = source.filter(|_| !node.range.is_empty()) {
+        return out.push_str(&without_blanks(&source[node.range.clone()]));
+    }
     match node.taken() {
         Value::Null => out.push_str("null"),
         Value::Bool(yes) => out.push_str(if *yes { "true" } else { "false" }),
@@ -138,7 +194,7 @@ fn write_json(out: &mut String, node: &Node) {
                 if i > 0 {
                     out.push(',');
                 }
-                write_json(out, item);
+                write_json(out, item, source);
             }
             out.push(']');
         }
@@ -150,7 +206,7 @@ fn write_json(out: &mut String, node: &Node) {
                 }
                 write_string(out, key.taken());
                 out.push(':');
-                write_json(out, item);
+                write_json(out, item, source);
             }
             out.push('}');
         }

@@ -261,10 +261,17 @@ impl<'a> Reader<'a> {
             return Err(too_deep(place));
         }
         self.counted(place, 1)?;
+        let mut plain = None;
         let (anchor, value, remark) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 self.counted(place, text.len() / BYTES_OF_A_NODE)?;
                 let (value, remark) = self.scalar(place, &text, style, tag.as_deref())?;
+                if style == ScalarStyle::Plain
+                    && tag.is_none()
+                    && (remark.is_some() || !matches!(value, Value::String(_)))
+                {
+                    plain = Some(text.into());
+                }
                 (anchor, value, remark)
             }
             Event::SequenceStart(anchor, tag) => {
@@ -301,7 +308,7 @@ impl<'a> Reader<'a> {
             }
             other => return Err(problem(place, format!("not valid YAML: unexpected {other:?}"), "")),
         };
-        let node = Node { place, value, range: 0..0, remark: remark.map(Box::new) };
+        let node = Node { place, value, range: 0..0, plain, remark: remark.map(Box::new) };
         if anchor > 0 {
             let (cost, height) = cost_and_height(node.taken());
             self.counted(place, cost)?;

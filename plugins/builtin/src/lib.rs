@@ -1,8 +1,11 @@
 //! The kinds of plugins that are built into the program: the dependencies of this crate.
 
+use std::sync::OnceLock;
+
 #[cfg(feature = "kubernetes")]
 pub use kubernetes::etcd_snapshot;
 use spi::Kind;
+use spi::TypeSchemas;
 
 /// Every kind that is built in, by name.
 pub const KINDS: &[&Kind] = include!(concat!(env!("OUT_DIR"), "/kinds.rs"));
@@ -27,6 +30,15 @@ pub fn kind(name: &str) -> Option<&'static Kind> {
     let name = if name == "oneandone" { "ionos" } else { name };
     KINDS.iter().copied().find(|kind| kind.name == name)
 }
+
+/// The JSON Schema of a plugin's properties, if the plugin has the name of a built-in kind.
+pub const SCHEMAS: spi::PluginSchemas = |plugin| {
+    static OF_KINDS: [OnceLock<TypeSchemas>; KINDS.len()] = [const { OnceLock::new() }; KINDS.len()];
+    let kind = kind(plugin.lookup())?;
+    let at = KINDS.iter().position(|it| it.name == kind.name)?;
+    let types = OF_KINDS[at].get_or_init(|| kind.schema.types());
+    types.get(plugin.subtype()).or_else(|| types.get(""))
+};
 
 /// For each key of a kind's options, the environment variables that count after the option's own.
 pub fn aliases(kind: &str) -> &'static [(&'static str, &'static [&'static str])] {

@@ -45,6 +45,7 @@ pub struct BootService {
     /// Public SSH keys of the user `infrakit-admin`, who has `sudo`. The user data creates that user, so you can log in even if the
     /// machine reaches no manager. It also turns off logins by password.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-infrakit-phrases" = true))]
     pub authorized_keys: Vec<String>,
     /// Runs an InfraKit manager on each member, as the last boot step.
     pub manager: Option<ManagerSetup>,

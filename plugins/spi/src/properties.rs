@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use model::draft::nearest;
 use model::problem::{MAX_PROBLEMS, excerpt};
-use model::{Opaque, Problem};
+use model::{Opaque, Problem, Problems};
 use serde::de::value::StringDeserializer;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer, MapAccess, SeqAccess, Visitor,
@@ -36,6 +36,16 @@ pub fn read_opaque<T: DeserializeOwned>(whose: &str, properties: &Opaque) -> Res
     let value = serde_json::from_str(properties.as_json())
         .map_err(|error| crate::Error::invalid(format!("{whose}: {error}")))?;
     read(value, &|_, _| None).map_err(|problems| crate::Error::in_properties(whose, problems))
+}
+
+/// Reads a YAML or JSON file that has this JSON Schema. Each problem has its line.
+pub fn read_file<T: DeserializeOwned>(file: &str, bytes: &[u8], schema: &Value) -> Result<T, Problems> {
+    let document = model::draft::to_document(file, bytes, schema)?;
+    let value = serde_json::from_str(&document.json).unwrap_or_default();
+    read(value, &|_, _| None).map_err(|list| {
+        let placed = |it: Problem| Problem { place: Some(document.place(&it.path)), ..it };
+        Problems { file: file.to_owned(), list: list.into_iter().map(placed).collect() }
+    })
 }
 
 /// The value, or everything that is wrong with it. `elsewhere` tells where a field belongs that is unknown at
@@ -105,6 +115,7 @@ fn in_plain_words(error: &str) -> String {
         "a string" if found.ends_with('`') => "a string in quotes",
         "u8" => "a whole number from 0 to 255",
         "u16" => "a whole number from 0 to 65535",
+        "a nonzero u16" => "a whole number from 1 to 65535",
         "u32" | "u64" | "usize" => "a whole number from 0",
         "i32" | "i64" => "a whole number",
         "f32" | "f64" => "a number",

@@ -174,7 +174,7 @@ impl Declared {
                     ))
                     .exit(report::INVALID_FILE));
             }
-            match draft::read(name, bytes, reading.version()) {
+            match draft::read_with(name, bytes, reading.version(), builtin::SCHEMAS) {
                 Ok(Draft { specs, parts, objects, takeovers, warnings }) => {
                     files::warn(&warnings);
                     if objects.iter().any(|it| is_cluster(&it.key)) {

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use blueprint::{CLUSTER_TAG, ImageSource, Machines, NodePool, Orchestrator, group_name};
 use kit::merge_patch::merged;
 use model::Problem;
-use model::draft::{self, Yaml};
+use model::draft::{self, Shape, Yaml};
 use model::objects::cluster::PoolSize;
 use model::objects::reference;
 use model::versions::VERSIONS;
@@ -38,6 +38,18 @@ pub(crate) struct Expansion {
 
 fn patched<const N: usize>(base: Value, patches: [&Value; N]) -> Value {
     patches.into_iter().filter_map(Value::as_object).fold(base, merged)
+}
+
+/// The same for a plugin's properties, whose names the plugin matches in any case.
+fn patched_for<const N: usize>(plugin: &str, base: Value, patches: [&Value; N]) -> Value {
+    patches.into_iter().fold(base, |base, patch| {
+        let patch = aligned(plugin, patch, &base);
+        patched(base, [&patch])
+    })
+}
+
+fn aligned(plugin: &str, patch: &Value, base: &Value) -> Value {
+    Shape::of(builtin::SCHEMAS(&plugin.into()).unwrap_or(&Value::Null)).aligned(patch, base)
 }
 
 /// A patch in which an add-on with a URL replaces a built-in one of its name. An empty entry is refused, and never removes the CNI.
@@ -128,9 +140,9 @@ impl ClusterFile {
         for (pool, group) in self.cluster.pools().zip(&groups) {
             let mut machines = layout.machines.remove(&pool.name).unwrap_or_default();
             let is_overridden = |it: &ImageSource| {
-                [&self.cluster.provider.properties, &pool.properties]
-                    .iter()
-                    .any(|patch| patch.pointer(&it.field).is_some())
+                [&self.cluster.provider.properties, &pool.properties].iter().any(|patch| {
+                    aligned(self.kind(), patch, &machines.properties).pointer(&it.field).is_some()
+                })
             };
             if let Some(source) = layout.images.remove(&pool.name).filter(|it| !is_overridden(it)) {
                 documents[0]["options"]["Images"][group] =
@@ -254,8 +266,11 @@ impl ClusterFile {
             group["Data"] = "Discard".into();
         }
         let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
-        group["Instance"]["Properties"] =
-            patched(machines.properties, [&self.cluster.provider.properties, &pool.properties]);
+        group["Instance"]["Properties"] = patched_for(
+            self.kind(),
+            machines.properties,
+            [&self.cluster.provider.properties, &pool.properties],
+        );
         group["Flavor"]["Properties"] = json!([tags, self.flavor(pool, &machines.flavor)]);
         group
     }
@@ -305,7 +320,7 @@ impl ClusterFile {
         // As patches, these also lose their null fields.
         let patches =
             [&own, &common, &cni, of_provider, &architecture, &add_ons, &cluster.flavor, &pool.flavor];
-        let properties = patched(json!({}), patches);
+        let properties = patched_for(plugin, json!({}), patches);
         json!({"Plugin": format!("{plugin}/{}", if is_control_plane { "manager" } else { "worker" }), "Properties": properties})
     }
 }

@@ -20,7 +20,9 @@ fn read_file(text: &str) -> ClusterFile {
 }
 
 async fn expand(text: &str) -> Result<Draft, String> {
-    let read = |bytes: &[u8]| draft::read("f", bytes, Yaml::Unsaid).map_err(|it| it.to_string());
+    let read = |bytes: &[u8]| {
+        draft::read_with("f", bytes, Yaml::Unsaid, builtin::SCHEMAS).map_err(|it| it.to_string())
+    };
     let mut file = ClusterFile::new("f", &read(text.as_bytes())?.objects[0]).map_err(|it| it.what)?;
     file.resolve().await.map_err(|it| it.what)?;
     read(&file.expand().map_err(|it| it.what)?.text.1)
@@ -169,6 +171,14 @@ async fn a_pool_with_its_own_version_keeps_its_template_when_the_clusters_versio
         assert_ne!(before[0].template, after[0].template);
         assert_eq!(before[1].template, after[1].template);
     }
+}
+
+#[tokio::test]
+async fn an_override_replaces_a_generated_field_in_any_case() {
+    let exact = "Size: 2, Labels: {a: b}, Properties: {size: large}, Flavor: {Labels: {c: d}}, Healing: {AbsentFor: 1m}";
+    let respelled = "Size: 2, Labels: {a: b}, Properties: {SIZE: large}, Flavor: {labels: {c: d}}, Healing: {absentfor: 1m}";
+    let expected = expand(&FILE.replace("Size: 2", exact)).await.unwrap().specs;
+    assert_eq!(expand(&FILE.replace("Size: 2", respelled)).await.unwrap().specs, expected);
 }
 
 #[test]

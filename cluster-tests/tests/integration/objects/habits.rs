@@ -247,3 +247,22 @@ async fn a_wait_that_begins_after_an_automatic_rollback_fails_too() {
         &[(0, "wait web --for=condition=Converged", "condition met"), (1, "wait web", "was rolled back")],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_and_the_command_line_read_a_value_as_it_was_typed() {
+    let cluster = Cluster::of(1).await;
+    let exact = [
+        group("web", 1, "v1, simulator_cap: 3").replace("Init:", "Tags: {v: '1.10'}, Init:"),
+        object("pool", "nets", "{plugin: simulator/net, count: 1, tags: {v: '2.0'}}"),
+    ]
+    .join("---\n");
+    let text = exact.replace('\'', "").replace("cap: 3", "cap: '3'").replace("count", "Count");
+    let file = api::proto::ApplySpecFileRequest { text: text.clone(), ..Default::default() };
+    cluster.client().call(async |c| c.spec_files().apply(file.clone()).await).await.unwrap();
+    apply(&cluster, &exact);
+    apply(&cluster, &text);
+    for (name, value) in [("group/web", "\"1.10\""), ("pool/nets", "\"2.0\"")] {
+        assert!(run(&cluster, 0, &format!("get {name} --spec"), "").contains(value), "{name}");
+        assert!(run(&cluster, 0, &format!("rollout status {name}"), "").contains("evision 1"), "{name}");
+    }
+}

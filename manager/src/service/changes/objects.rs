@@ -53,6 +53,22 @@ fn confirmed_parts<'a>(state: &'a State, object: &'a ObjectState) -> impl Iterat
     object.records.keys().filter(is_confirmed).cloned()
 }
 
+/// An object that differs from the stored one only in its spelling is unchanged. Earlier releases stored specs as they were typed.
+pub(super) fn keep_stored_spelling(state: &State, objects: &mut [ObjectDeclaration]) {
+    for ObjectDeclaration { spec, .. } in objects {
+        let Some(stored) = state.objects.get(&spec.key).map(|it| &it.spec) else { continue };
+        // The work must not grow beyond the size of the request.
+        let is_similar = stored.document.as_json().len() <= 2 * spec.document.as_json().len();
+        let respelled = || api::object_spec_from(&api::object_spec(stored));
+        if is_similar
+            && stored.document != spec.document
+            && respelled().is_ok_and(|it| it.document == spec.document)
+        {
+            spec.document = stored.document.clone();
+        }
+    }
+}
+
 impl Service {
     /// Also adds the claims that depend on a plugin's answer to the objects.
     pub(super) async fn check_objects(

@@ -67,6 +67,7 @@ struct Properties {
     /// The boot script, as a list of lines. The instance plugin runs it on each new instance. Cannot be
     /// combined with `InitScriptTemplateURL`.
     #[serde(rename = "Init")]
+    #[schemars(extend("x-infrakit-phrases" = true))]
     init: Option<Vec<String>>,
     /// The URL of a template that renders to the boot script. The URL must be allowed by the plugin's
     /// `scripts` option. Cannot be combined with `Init`.

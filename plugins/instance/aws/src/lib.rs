@@ -73,7 +73,7 @@ pub const KIND: Kind = Kind {
         Freshness::lag_option("how long AWS may take to list a new resource [default: 60s]"),
         Freshness::INTERVAL_OPTION,
     ],
-    schema: Schema::of::<schema::AnyType>("1.0.0").with_check(schema::check),
+    schema: Schema::of::<schema::AnyType>("1.0.0").with_types(schema::types).with_check(schema::check),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 

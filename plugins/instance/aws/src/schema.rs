@@ -6,9 +6,10 @@ use model::{Allocation, Opaque, Problem};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 use spi::Error;
+use spi::{TypeSchemas, json_schema};
 
 use crate::instances::{InstanceProperties, Launch};
-use crate::resources;
+use crate::{resources, shapes};
 
 /// The properties of an instance, and those of every other type.
 pub(crate) struct AnyType;
@@ -37,6 +38,26 @@ impl JsonSchema for AnyType {
         }
         schema
     }
+}
+
+/// The schemas of the types with the fields of their requests, which would fill hundreds of pages of the reference.
+pub(crate) fn types() -> TypeSchemas {
+    let mut instance = json_schema::<InstanceProperties>();
+    let fields = &mut instance["properties"];
+    fields["RunInstancesInput"] = shapes::schema("ec2:RunInstances");
+    fields["RequestSpotInstancesInput"] = shapes::schema("ec2:RequestSpotInstances");
+    fields["AttachVolumeInputs"]["items"] = shapes::schema("ec2:AttachVolume");
+    let tags = fields["Tags"].clone();
+    let mut types = TypeSchemas::from([("", instance)]);
+    for definition in resources::all() {
+        let mut fields = json!({"Tags": tags, definition.input_name(): shapes::schema(definition.create)});
+        for step in definition.steps {
+            let request = shapes::schema(step.operation);
+            fields[step.property] = json!({"anyOf": [request, {"type": "array", "items": request}]});
+        }
+        types.insert(definition.subtype, json!({"properties": fields}));
+    }
+    types
 }
 
 /// The check is not told the type, and recognizes it by the fields.

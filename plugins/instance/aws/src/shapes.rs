@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use model::Problem;
 use model::draft::nearest;
 use model::problem::{MAX_PROBLEMS, excerpt};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 static SHAPES: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(include_str!("shapes.json")).expect("the generator writes JSON"));
@@ -55,6 +55,25 @@ pub(crate) fn require(operation: &str, input: &Value, path: &str, problems: &mut
             "this field is required",
             format!("see the AWS reference of {operation}"),
         ));
+    }
+}
+
+/// The JSON Schema of an operation's request.
+pub(crate) fn schema(operation: &str) -> Value {
+    schema_of(&SHAPES[operation])
+}
+
+fn schema_of(shape: &Value) -> Value {
+    match shape {
+        Value::Array(items) => json!({"type": ["array", "null"], "items": schema_of(&items[0])}),
+        Value::Object(fields) if fields.contains_key("*") => {
+            json!({"type": ["object", "null"], "additionalProperties": schema_of(&fields["*"])})
+        }
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(key, it)| (names(key).0, schema_of(it)));
+            json!({"type": ["object", "null"], "properties": fields.collect::<Value>()})
+        }
+        scalar => json!({"type": [scalar, "null"]}),
     }
 }
 
@@ -110,8 +129,6 @@ fn convert(shape: &Value, value: &Value, path: &str, to_wire: bool, problems: &m
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -76,7 +76,9 @@ pub const KIND: Kind = Kind {
             variable: Some("INFRAKIT_DOCKER_NAMESPACE_TAGS"),
         },
     ],
-    schema: Schema::of::<properties::Written>("1.0.0").with_check(check::warnings),
+    schema: Schema::of::<properties::Written>("1.0.0")
+        .with_types(reflect::resources)
+        .with_check(check::warnings),
     make: |setup| Box::pin(make_plugin(setup)),
 };
 

@@ -1,7 +1,7 @@
 //! The JSON Schema of the types of the engine's API, which have none of their own: what their readers ask for, they say to the
 //! deserializer that they read from.
 
-use bollard::models::{ContainerCreateBody, HostConfig};
+use bollard::models::{ContainerCreateBody, HostConfig, NetworkCreateRequest, VolumeCreateRequest};
 use schemars::{Schema, SchemaGenerator};
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
@@ -23,6 +23,11 @@ pub(crate) fn host_config(_: &mut SchemaGenerator) -> Schema {
     let mut schema = of::<HostConfig>();
     allow_null(&mut schema);
     schema.into()
+}
+
+/// The schemas of the types `network` and `volume`.
+pub(crate) fn resources() -> spi::TypeSchemas {
+    [("network", of::<NetworkCreateRequest>().into()), ("volume", of::<VolumeCreateRequest>().into())].into()
 }
 
 fn of<T: DeserializeOwned>() -> Map<String, Value> {

@@ -30,7 +30,7 @@ pub const KIND: Kind = Kind {
     name: "hetzner",
     summary: "creates servers in Hetzner Cloud",
     options: OPTIONS,
-    schema: cloud::schema::<properties::ServerProperties>("1.0.0"),
+    schema: cloud::schema::<properties::ServerProperties>("1.0.0").with_types(resources::schemas),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 

@@ -45,6 +45,10 @@ pub(crate) fn subtypes() -> [&'static str; DEFINITIONS.len()] {
     DEFINITIONS.map(|it| it.subtype)
 }
 
+pub(crate) fn schemas() -> spi::TypeSchemas {
+    DEFINITIONS.iter().map(|it| (it.subtype, (it.schema)())).collect()
+}
+
 /// Adds the types to a plugin, whose checks so far are `servers`.
 pub(crate) fn add_to(
     mut plugin: Plugin,

@@ -9,7 +9,6 @@ use cloud::auth::{Fixed, basic, unavailable};
 use cloud::settings::plain_url;
 use cloud::{Api, Dialect, Reply, Request, Settings};
 use kit::http::Config;
-use model::Opaque;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::{Class, Error, NotMade};
@@ -48,7 +47,7 @@ const DIALECT: Dialect = Dialect {
 };
 
 /// An entry of the `machines` file.
-#[derive(Deserialize)]
+#[derive(Deserialize, schemars::JsonSchema)]
 pub(crate) struct Declaration {
     pub(crate) name: String,
     /// The URL of the computer system.
@@ -87,11 +86,9 @@ fn timeout(settings: &Settings) -> Result<Duration, NotMade> {
 pub(crate) fn declared(file: &str, settings: &Settings) -> Result<Vec<Bmc>, NotMade> {
     let invalid = |why: String| NotMade::Options(format!("machines: {why}"));
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
-    let json = model::draft::to_json(file, &bytes, model::draft::Yaml::Unsaid)
-        .map_err(|it| invalid(it.to_string()))?
-        .json;
+    let schema = spi::json_schema::<Vec<Declaration>>();
     let all: Vec<Declaration> =
-        spi::properties::read_opaque(file, &Opaque::from_json(json)).map_err(|it| invalid(it.message))?;
+        spi::properties::read_file(file, &bytes, &schema).map_err(|it| invalid(it.to_string()))?;
     let (timeout, mut seen) = (timeout(settings)?, BTreeSet::new());
     // The TLS handshake of a BMC can take seconds.
     let client =

@@ -106,14 +106,16 @@ fn is_address(text: &str) -> bool {
 pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
     let invalid = |why: String| NotMade::Options(format!("hosts: {why}"));
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
-    let parsed = model::draft::to_json(file, &bytes, model::draft::Yaml::Unsaid);
-    let json = Opaque::from_json(parsed.map_err(|it| invalid(it.to_string()))?.json);
-    parse(file, &json).map_err(|it| invalid(it.message))
+    let hosts = spi::properties::read_file(file, &bytes, model::draft::hosts_schema());
+    checked(file, hosts.map_err(|it| invalid(it.to_string()))?).map_err(|it| invalid(it.message))
 }
 
 /// `source` is the file or the field that has the list.
 pub(crate) fn parse(source: &str, json: &Opaque) -> Result<Vec<DeclaredHost>, Error> {
-    let hosts: Vec<DeclaredHost> = spi::properties::read_opaque(source, json)?;
+    checked(source, spi::properties::read_opaque(source, json)?)
+}
+
+fn checked(source: &str, hosts: Vec<DeclaredHost>) -> Result<Vec<DeclaredHost>, Error> {
     if !(1..=MAX_HOSTS).contains(&hosts.len()) {
         return Err(Error::invalid(format!(
             "{source} has {} hosts; declare from 1 to {MAX_HOSTS}",

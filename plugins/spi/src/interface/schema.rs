@@ -33,8 +33,12 @@ const VERSION: &str = "version=";
 pub struct Schema {
     version: &'static str,
     properties: fn() -> Value,
+    types: fn() -> TypeSchemas,
     check: Option<OfflineCheck>,
 }
+
+/// JSON Schemas by the name of a plugin's type. The empty name stands for every other type.
+pub type TypeSchemas = BTreeMap<&'static str, Value>;
 
 /// Checks the properties of a group without contacting a provider. It returns warnings: what is valid but probably a mistake.
 pub type OfflineCheck = fn(&Opaque, &Allocation) -> Result<Vec<Problem>, Error>;
@@ -46,13 +50,26 @@ impl Schema {
     /// A spec may require the first number of the version, as in `docker@1`. It grows when properties that were accepted
     /// are refused, or mean something else.
     pub const fn of<T: JsonSchema>(version: &'static str) -> Self {
-        Self { version, properties: properties::<T>, check: None }
+        Self { version, properties: json_schema::<T>, types: BTreeMap::new, check: None }
     }
 
     /// Adds the check that `infrakit validate`, `plan` and `apply` run for a built-in kind.
     #[must_use]
     pub const fn with_check(self, check: OfflineCheck) -> Self {
         Self { check: Some(check), ..self }
+    }
+
+    /// Adds the schemas of types whose properties differ from the published schema, or are too large for it.
+    #[must_use]
+    pub const fn with_types(self, types: fn() -> TypeSchemas) -> Self {
+        Self { types, ..self }
+    }
+
+    /// The schemas that decide how the values in a spec file are read.
+    pub fn types(&self) -> TypeSchemas {
+        let mut types = (self.types)();
+        types.entry("").or_insert_with(self.properties);
+        types
     }
 
     /// The check that needs no provider, if the kind has one.
@@ -76,7 +93,8 @@ impl Schema {
     }
 }
 
-fn properties<T: JsonSchema>() -> Value {
+/// The JSON Schema of a type, without references. It refuses unknown fields.
+pub fn json_schema<T: JsonSchema>() -> Value {
     let refined = RecursiveTransform(|schema: &mut schemars::Schema| {
         let Some(fields) = schema.as_object_mut() else { return };
         if fields.contains_key("properties") && !fields.contains_key("additionalProperties") {

@@ -133,7 +133,8 @@ fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Fail
     if bytes.len() > MAX_HOSTS_BYTES {
         return Err(invalid("the file is larger than 1 MiB".to_owned()));
     }
-    let parsed = model::draft::to_json(&path.display().to_string(), &bytes, model::draft::Yaml::Unsaid)?;
+    let parsed =
+        model::draft::to_document(&path.display().to_string(), &bytes, model::draft::hosts_schema())?;
     let hosts: Vec<Value> = serde_json::from_str(&parsed.json)
         .map_err(|_| invalid("the file is not a list of hosts".to_owned()))?;
     let key = |it: &Value| it["host_key"].as_str().and_then(spi::boot::public_key);

@@ -2,7 +2,9 @@
 
 use cloud::Order;
 use model::{Opaque, tags};
+use schemars::JsonSchema;
 use serde_json::{Value, json};
+use spi::json_schema;
 use spi::{ChangeMethod, Error, InstanceSpec};
 
 use crate::labels::LABELS;
@@ -11,6 +13,8 @@ use crate::project::Collection;
 pub(super) struct Definition {
     pub(super) subtype: &'static str,
     pub(super) collection: Collection,
+    /// The JSON Schema of the properties.
+    pub(super) schema: fn() -> Value,
     /// Reads the properties into the body of a creation, without the name and the labels.
     pub(super) request: fn(&Opaque) -> Result<Value, Error>,
     /// Adds generated values to that body.
@@ -41,7 +45,7 @@ impl Correction {
 
 impl Definition {
     /// A type that is complete after one request, and of which only the labels change in place.
-    pub(super) const fn new(
+    pub(super) const fn new<Properties: JsonSchema>(
         subtype: &'static str,
         collection: Collection,
         request: fn(&Opaque) -> Result<Value, Error>,
@@ -50,6 +54,7 @@ impl Definition {
         Self {
             subtype,
             collection,
+            schema: json_schema::<Properties>,
             request,
             generate: |_| Ok(()),
             fields,

@@ -6,6 +6,7 @@ use cloud::json::{compact, items, non_empty, strings, text};
 use cloud::refused;
 use ipnet::IpNet;
 use model::Opaque;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::properties::read_opaque;
@@ -18,17 +19,17 @@ use crate::ranges;
 pub(super) const DEFINITION: Definition = Definition {
     change_method: |_, _| ChangeMethod::InPlace,
     corrections,
-    ..Definition::new("firewall", Collection("/firewalls"), request, &["rules"])
+    ..Definition::new::<Firewall>("firewall", Collection("/firewalls"), request, &["rules"])
 };
 
 const MAX_RULES: usize = 50;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Firewall {
     rules: Vec<Rule>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Rule {
     direction: String,
     protocol: String,

@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use cloud::json::{compact, items, non_empty, text};
 use cloud::{refused, require};
 use model::Opaque;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
@@ -22,12 +23,12 @@ pub(super) const DEFINITION: Definition = Definition {
         in_place_if(["location", "network", "public_interface"].iter().all(|it| from[*it] == to[*it]))
     },
     corrections,
-    ..Definition::new("load-balancer", LOAD_BALANCERS, request, FIELDS)
+    ..Definition::new::<LoadBalancer>("load-balancer", LOAD_BALANCERS, request, FIELDS)
 };
 
 const FIELDS: &[&str] = &["load_balancer_type", "public_net", "private_net", "services", "targets"];
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct LoadBalancer {
     load_balancer_type: String,
     location: String,
@@ -39,7 +40,7 @@ struct LoadBalancer {
     label_selector: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct TcpService {
     listen_port: NonZeroU16,
     destination_port: Option<NonZeroU16>,

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use cloud::{refused, require};
 use model::Opaque;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
@@ -14,9 +15,9 @@ use crate::project::NETWORKS;
 use crate::ranges;
 
 pub(super) const DEFINITION: Definition =
-    Definition::new("network", NETWORKS, request, &["ip_range", "subnets", "routes"]);
+    Definition::new::<Network>("network", NETWORKS, request, &["ip_range", "subnets", "routes"]);
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Network {
     ip_range: String,
     subnets: Vec<Subnet>,
@@ -24,13 +25,13 @@ struct Network {
     routes: Vec<Route>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Subnet {
     ip_range: String,
     network_zone: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Route {
     destination: String,
     gateway: Ipv4Addr,

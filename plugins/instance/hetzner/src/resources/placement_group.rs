@@ -2,6 +2,7 @@
 
 use cloud::refused;
 use model::Opaque;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
@@ -11,9 +12,9 @@ use super::definition::Definition;
 use crate::project::Collection;
 
 pub(super) const DEFINITION: Definition =
-    Definition::new("placement-group", Collection("/placement_groups"), request, &["type"]);
+    Definition::new::<PlacementGroup>("placement-group", Collection("/placement_groups"), request, &["type"]);
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct PlacementGroup {
     r#type: Option<String>,
 }

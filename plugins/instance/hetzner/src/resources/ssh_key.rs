@@ -5,6 +5,7 @@ use data_encoding::BASE64;
 use model::Opaque;
 use ring::rand::SystemRandom;
 use ring::signature::{Ed25519KeyPair, KeyPair};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
@@ -15,13 +16,13 @@ use crate::project::Collection;
 
 pub(super) const DEFINITION: Definition = Definition {
     generate,
-    ..Definition::new("ssh-key", Collection("/ssh_keys"), request, &["fingerprint", "public_key"])
+    ..Definition::new::<SshKey>("ssh-key", Collection("/ssh_keys"), request, &["fingerprint", "public_key"])
 };
 
 /// What precedes the 32 bytes of a key in SSH's wire format.
 const ED25519_HEADER: &[u8] = b"\0\0\0\x0bssh-ed25519\0\0\0\x20";
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct SshKey {
     public_key: Option<String>,
 }

@@ -3,6 +3,7 @@
 use cloud::json::compact;
 use cloud::{refused, require};
 use model::Opaque;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::properties::read_opaque;
@@ -15,7 +16,7 @@ pub(super) const DEFINITION: Definition = Definition {
     is_ready: Some(|it| it["status"] == "available"),
     change_method,
     corrections,
-    ..Definition::new(
+    ..Definition::new::<Volume>(
         "volume",
         Collection("/volumes"),
         request,
@@ -23,7 +24,7 @@ pub(super) const DEFINITION: Definition = Definition {
     )
 };
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Volume {
     size: u32,
     location: String,
