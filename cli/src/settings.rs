@@ -239,6 +239,8 @@ mod tests {
         let bootstraps = start(file, &["--bootstrap"]).expect("it is read");
         assert!(bootstraps.bootstrap && bootstraps.join.is_empty());
         assert!(start("name: m1\ndata-dir: /d\nbootstrap: true\n", &[]).expect("it is read").bootstrap);
+        let typed = start("name: no\ndata-dir: /d\nbootstrap: Yes\n", &[]).expect("it is read");
+        assert!(typed.name == "no" && typed.bootstrap);
         assert!(!start("name: m1\ndata-dir: /d\nbootstrap: false\n", &[]).expect("it is read").bootstrap);
     }
 
@@ -262,7 +264,6 @@ mod tests {
             reported("- m1\n")
                 .contains(":1:1: expected a map of options, found a list; write one `OPTION: VALUE`")
         );
-        assert!(reported("bootstrap: yes\n").contains("`yes` is true in YAML 1.1 and the string"));
     }
 
     #[test]

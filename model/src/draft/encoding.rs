@@ -13,16 +13,24 @@ use crate::problem::{Place, Problem};
 /// The bytes are in another encoding, or are not text. The problem has the place of the first wrong character.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
     let (text, _, is_malformed) = UTF_8.decode(bytes);
-    let malformed = if is_malformed { text.find(char::REPLACEMENT_CHARACTER) } else { None };
-    let Some(at) = malformed.or_else(|| text.find('\0')) else { return Ok(text) };
-    Err(Problem {
+    let refuse = |at: usize, what: &str| Problem {
         place: Some(place_after(&text[..at])),
         path: String::new(),
-        what: "not valid UTF-8 text: the file is binary, or has another encoding, such as Windows-1252, UTF-32, or \
-               UTF-16 without a byte-order mark"
-            .to_owned(),
+        what: what.to_owned(),
         remedy: "save the file as UTF-8".to_owned(),
-    })
+    };
+    if let Some(at) = text.find('\0').filter(|at| !text[..*at].contains(char::REPLACEMENT_CHARACTER)) {
+        let what = "an invisible character (U+0000): the file is binary, UTF-32, or UTF-16 without a byte-order mark";
+        return Err(refuse(at, what));
+    }
+    if is_malformed {
+        let at = text.find(char::REPLACEMENT_CHARACTER).unwrap_or_default();
+        return Err(refuse(
+            at,
+            "not valid UTF-8: the file is binary, or uses another encoding such as Windows-1252",
+        ));
+    }
+    Ok(text)
 }
 
 /// The same for a format whose data is ASCII, such as an SSH key: a comment in another encoding gets replacement characters.

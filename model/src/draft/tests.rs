@@ -98,7 +98,7 @@ properties:
     Plugin: simulator/compute
     Propertys: {}
   Flavor:
-    Plugin: 7
+    Plugin: [7]
   Updating:
     Duration: 10
 ";
@@ -108,8 +108,8 @@ properties:
 web.yaml:5:3: properties.Allocaton: unknown field `Allocaton`; did you mean `Allocation`?
 web.yaml:5:3: properties: `Allocation` is missing; add `Allocation`
 web.yaml:9:5: properties.Instance.Propertys: unknown field `Propertys`; did you mean `Properties`?
-web.yaml:11:13: properties.Flavor.Plugin: expected a string, found a number
-web.yaml:13:15: properties.Updating.Duration: expected a duration such as `10s`, found a number"
+web.yaml:11:13: properties.Flavor.Plugin: expected a string, found a list
+web.yaml:13:15: properties.Updating.Duration: `10` is not a duration: write a number with a unit, such as `300ms`, `10s`, `1m30s`, `2h` or `7d`"
     );
 }
 
@@ -130,7 +130,7 @@ fn an_allocation_is_a_size_or_names_and_never_both_or_neither() {
     assert!(said(r#"{"LogicalIDs":["a",""]}"#).contains("is empty"));
     assert!(said(r#"{"Size":-1}"#).contains("`-1` is not a whole number"));
     assert!(said(r#"{"Size":1.5}"#).contains("`1.5` is not a whole number"));
-    assert!(said(r#"{"Size":"3"}"#).contains("expected a whole number, found a string"));
+    assert!(said(r#"{"Size":"three"}"#).contains("expected a whole number, found a string"));
     assert!(said(r#"{"Size":4000000}"#).contains("at most 100000"));
 }
 
@@ -168,14 +168,11 @@ fn healing_is_read_and_what_cannot_be_meant_is_refused() {
 }
 
 #[test]
-fn names_that_differ_in_case_are_taken_with_a_warning() {
+fn names_are_read_in_any_case() {
     let draft =
         read("f", WEB.replace("Size: 3", "size: 3").as_bytes(), Yaml::Unsaid).expect("it is accepted");
     assert_eq!(draft.specs[0].allocation, Allocation::Size(3));
-    assert_eq!(
-        draft.warnings.to_string(),
-        "f:6:5: properties.Allocation.size: `size` is read as `Size`; write `Size`"
-    );
+    assert_eq!(draft.warnings.to_string(), "");
     let options = WEB.replace("    Plugin: vanilla\n", "    Plugin: vanilla\n    Options: {a: 1}\n");
     assert_eq!(read("f", options.as_bytes(), Yaml::Unsaid).expect("accepted").warnings.list.len(), 1);
 }
@@ -257,8 +254,8 @@ fn how_a_group_is_updated_is_read_and_what_contradicts_itself_is_told_with_its_p
             "Windows[1]: `25:00` is not a time from 00:00 to 24:00",
         ),
         ("{Windows: [Fun 22:00-23:00]}", "Windows[0]: `Fun` is not a day of the week"),
-        ("{Windows: [3]}", "Windows[0]: expected a time range such as `Mon-Fri 22:00-04:00`, found a number"),
-        ("{Windows: 22:00-23:00}", "Windows: expected a list of time ranges such as"),
+        ("{Windows: [3]}", "Windows[0]: `3` is not a time range"),
+        ("{Windows: {Mon: 22:00-23:00}}", "Windows: expected a list of time ranges such as"),
         (
             "{Windows: []}",
             "Windows: the list of windows is empty; remove `Windows` to allow updates at any time",
@@ -296,8 +293,7 @@ fn what_is_no_spec_gets_one_clear_sentence() {
     let rubbish = read("f", &[0x7f, b'E', b'L', b'F', 0xff, 0xfe], Yaml::Unsaid).expect_err("rubbish");
     assert_eq!(
         rubbish.to_string(),
-        "f:1:5: not valid UTF-8 text: the file is binary, or has another encoding, such as Windows-1252, UTF-32, or UTF-16 \
-         without a byte-order mark; save the file as UTF-8"
+        "f:1:5: not valid UTF-8: the file is binary, or uses another encoding such as Windows-1252; save the file as UTF-8"
     );
     let large = read("f", &vec![b'x'; 10 << 20], Yaml::Unsaid).expect_err("too large");
     assert!(large.to_string().contains("larger than the limit of 4194304 bytes"), "{large}");

@@ -3,7 +3,7 @@
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::objects::change::ObjectDeclaration;
-use model::objects::owned;
+use model::objects::{ObjectSpec, owned};
 use model::problem::MAX_PROBLEMS;
 use model::state::ObjectState;
 use model::{GroupSpec, State};
@@ -56,17 +56,17 @@ fn confirmed_parts<'a>(state: &'a State, object: &'a ObjectState) -> impl Iterat
 /// An object that differs from the stored one only in its spelling is unchanged. Earlier releases stored specs as they were typed.
 pub(super) fn keep_stored_spelling(state: &State, objects: &mut [ObjectDeclaration]) {
     for ObjectDeclaration { spec, .. } in objects {
-        let Some(stored) = state.objects.get(&spec.key).map(|it| &it.spec) else { continue };
-        // The work must not grow beyond the size of the request.
-        let is_similar = stored.document.as_json().len() <= 2 * spec.document.as_json().len();
-        let respelled = || api::object_spec_from(&api::object_spec(stored));
-        if is_similar
-            && stored.document != spec.document
-            && respelled().is_ok_and(|it| it.document == spec.document)
-        {
-            spec.document = stored.document.clone();
+        if let Some(stored) = state.objects.get(&spec.key).filter(|it| is_respelled(&it.spec, spec)) {
+            spec.document = stored.spec.document.clone();
         }
     }
+}
+
+fn is_respelled(stored: &ObjectSpec, new: &ObjectSpec) -> bool {
+    // The work must not grow beyond the size of the request.
+    stored.document.as_json().len() <= 2 * new.document.as_json().len()
+        && stored.document != new.document
+        && api::object_spec_from(&api::object_spec(stored)).is_ok_and(|it| it.document == new.document)
 }
 
 impl Service {
@@ -158,5 +158,22 @@ impl Service {
                 .remedy("start the plugin if it is not running and try again, or pass --allow-missing-plugins; nothing was changed"));
         }
         Ok(changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_file_of_an_object_that_an_earlier_release_stored_is_no_change() {
+        let key = model::objects::key("pool/p").unwrap();
+        let properties = json!({"Plugin": "a", "Count": 2, "Tags": {"v": 1.1}});
+        let (stored, _) = model::objects::check(key.clone(), properties.clone(), Value::Null).unwrap();
+        let read = |text: &str| model::draft::object_from_json(&key, text, "").unwrap();
+        assert!(is_respelled(&stored, &read(&properties.to_string())));
+        assert!(!is_respelled(&stored, &read(&properties.to_string().replace("1.1", "1.10"))));
     }
 }

@@ -153,10 +153,10 @@ fn a_comment_of_another_language_is_one_error() {
 }
 
 #[test]
-fn a_whole_number_may_have_a_decimal_point_but_no_quotes() {
+fn a_whole_number_may_have_a_decimal_point_or_quotes() {
     assert_eq!(specs(&JSON.replace('3', "3.0")), specs(JSON));
     assert_cause(&JSON.replace('3', "3.01"), 4, "`3.01` is not a whole number");
-    assert_cause(&JSON.replace('3', "\"3\""), 4, "found a string; remove the quotes");
+    assert_eq!(specs(&JSON.replace('3', "\"3\"")), specs(JSON));
 }
 
 #[test]

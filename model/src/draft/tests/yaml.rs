@@ -87,13 +87,6 @@ fn a_field_of_ours_that_readers_take_differently_is_refused() {
             "Size: 014",
             "web.yaml:6:11: properties.Allocation.Size: `014` is 12 in YAML 1.1 and 14 in YAML 1.2; use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), or pass `--yaml 1.1` or `--yaml 1.2`",
         ),
-        ("Size: 3", "Size: 1_0", "properties.Allocation.Size: `1_0` is 10 in YAML 1.1 and the string"),
-        (
-            "name: web",
-            "name: no",
-            "metadata.name: `no` is false in YAML 1.1 and the string \"no\" in YAML 1.2",
-        ),
-        ("Size: 3", "LogicalIDs: [a, y]", "properties.Allocation.LogicalIDs[1]: `y` is true in YAML 1.1"),
         ("Size: 3", "Size: !Ref three", "properties.Allocation.Size: the tag `!Ref` is not supported"),
         (
             "Size: 3",
@@ -107,7 +100,7 @@ fn a_field_of_ours_that_readers_take_differently_is_refused() {
         ),
         ("kind: group", "!Group\nkind: group", "the tag `!Group` is not supported"),
         ("    Size: 3", "    !Ref Size: 3", "the tag `!Ref` is not supported; quote the key"),
-        ("  Healing: {}", "  Healing: {Start: yes}", "`yes` is true in YAML 1.1 and the string"),
+        ("  Healing: {}", "  Healing: {MaxUnhealthy: 1_0}", "`1_0` is 10 in YAML 1.1 and the string"),
     ] {
         let told = problems(&format!("{WEB}  Healing: {{}}\n").replace(from, to));
         assert!(told.contains(said), "{to} gave {told}");

@@ -118,7 +118,7 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
         Requirement::SingleControlPlane => shrinks_to_one,
         Requirement::RemoveBackupStorage => old.backup_storage().is_some() && new.backup_storage().is_none(),
         Requirement::SshKeyChecked => changes_key,
-        Requirement::HostsDistributed => new.provider.hosts != old.provider.hosts,
+        Requirement::HostsDistributed => hosts(new) != hosts(old),
         Requirement::BackupStorageChecked => moves_backups && new.backup_storage().is_some(),
         Requirement::AccessKeyStored => moves_backups && has_bucket,
         Requirement::BackupKeySaved => moves_backups && new.backups.is_some(),
@@ -150,6 +150,15 @@ fn flavor_property(properties: &Opaque, name: &str) -> String {
     let parts = properties.as_array().into_iter().flatten().filter_map(|part| get(part, "Properties"));
     let found = parts.chain([&properties]).find_map(|it| get(it, name)?.as_str());
     found.unwrap_or_default().to_owned()
+}
+
+/// `Provider.Hosts` with its field names in lower case. Earlier releases stored the names as they were typed.
+fn hosts(cluster: &Cluster) -> Vec<Value> {
+    fn folded(value: &Value) -> Value {
+        let Value::Object(fields) = value else { return value.clone() };
+        fields.iter().map(|(name, it)| (name.to_ascii_lowercase(), folded(it))).collect()
+    }
+    cluster.provider.hosts.iter().map(folded).collect()
 }
 
 fn backup_place(cluster: &Cluster) -> Option<(&BackupLocation, Option<&str>)> {
