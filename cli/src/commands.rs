@@ -7,7 +7,7 @@ pub(crate) mod ca;
 pub(crate) mod changes;
 mod cloud_config;
 pub(crate) mod cluster;
-mod cluster_access;
+pub(crate) mod cluster_access;
 mod cluster_backup;
 mod cluster_endpoint;
 pub(crate) mod cluster_spec;

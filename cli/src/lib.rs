@@ -100,6 +100,7 @@ pub fn main() -> ExitCode {
         }
     };
     let result = runtime.block_on(following::during(Box::pin(run(cli))));
+    commands::cluster_access::connection::close_all();
     // A task that hangs in a call must not hold the program.
     runtime.shutdown_background();
     match result {

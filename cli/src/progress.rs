@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::proto as pb;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, WeakProgressBar};
 use kit::escape;
 
 /// In a log, a cause is told when it is new, and then at most this often.
 const AT_MOST_EVERY: Duration = Duration::from_secs(10);
 /// How often the line of a terminal is redrawn in a second, at most.
 const REDRAWS: u8 = 5;
+
+static LATEST_BAR: Mutex<Option<WeakProgressBar>> = Mutex::new(None);
 
 /// A line that is redrawn, if there is a terminal.
 fn bar(template: &str) -> Option<ProgressBar> {
@@ -20,9 +23,30 @@ fn bar(template: &str) -> Option<ProgressBar> {
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
-        bar.enable_steady_tick(Duration::from_secs(1) / u32::from(REDRAWS));
+        keep_redrawing(&bar);
+        *LATEST_BAR.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
         bar
     })
+}
+
+fn keep_redrawing(bar: &ProgressBar) {
+    bar.enable_steady_tick(Duration::from_secs(1) / u32::from(REDRAWS));
+}
+
+/// While this exists, no timer redraws the line, which would erase the prompt of another program.
+pub(crate) struct Pause(Option<ProgressBar>);
+
+impl Pause {
+    pub(crate) fn new() -> Self {
+        let latest = LATEST_BAR.lock().unwrap_or_else(PoisonError::into_inner);
+        Self(latest.as_ref().and_then(WeakProgressBar::upgrade).inspect(ProgressBar::disable_steady_tick))
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        self.0.iter().for_each(keep_redrawing);
+    }
 }
 
 /// The steps of a long command: those that are done stay, each with its time, above the present one.

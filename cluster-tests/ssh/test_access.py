@@ -3,8 +3,9 @@
 from contextlib import nullcontext
 
 import pytest
-from hosts import STATE, SshPlugin, new_key
+from hosts import KEY, STATE, SshPlugin, new_key
 from plugin import PluginError
+from support import until
 
 
 def login(host, **changes):
@@ -27,6 +28,34 @@ def test_each_failure_has_its_own_error(take, tmp_path, error, through_jump):
         with pytest.raises(PluginError, match=f"`h1`: .*{error}"):
             plugin.provision()
         assert error in plugin.findings()[1]["What"]
+
+
+@pytest.mark.parametrize("mistake", ["user", "sudo", "host_key", "cut host_key", "port"])
+def test_a_listing_says_whether_a_retry_can_help(take, tmp_path, mistake):
+    host, other = take(2)
+    changes = {
+        "user": {"user": "unknown"},
+        "sudo": {"user": "prompted"},
+        "host_key": {"host_key": other.host_key},
+        "cut host_key": {"host_key": host.host_key[:60]},
+        "port": {"port": 2222},
+    }[mistake]
+    with SshPlugin(tmp_path, [host.declaration(**changes)]) as plugin:
+
+        def error_class():
+            return pytest.raises(PluginError, plugin.instances).value.error_class
+
+        assert error_class() == ("Unsure" if mistake == "port" else "InvalidSpec")
+        until("a lasting outage is no longer taken for a slow listing", lambda: error_class() != "Unsure", 30)
+
+
+def test_a_private_key_from_windows_and_a_line_of_known_hosts(take, tmp_path):
+    host, jump = take(2)
+    key = tmp_path / "key"
+    key.write_text(KEY.read_text().strip(), encoding="utf-8-sig", newline="\r\n")
+    declared = host.declaration(host_key=f"{host.address} {host.host_key}", jump=login(jump))
+    with SshPlugin(tmp_path, [declared], {"key-file": key}) as plugin:
+        plugin.release(plugin.claim())
 
 
 def test_a_timeout_behind_a_jump_host_is_recognised_under_nohup(take, tmp_path):

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use crate::commands::cluster_access::home::{self, Record};
 use crate::commands::cluster_access::kubeconfig::{EXEC_API, Kubeconfigs};
-use crate::commands::cluster_access::ssh::Logins;
 use crate::commands::cluster_access::{docker, members};
 use crate::commands::cluster_spec::update::stored;
 use crate::report::{self, Failure};
@@ -76,7 +75,7 @@ pub(crate) async fn load_balancer(client: &Client, name: &str) -> Option<String>
 /// Chooses an endpoint that answers, and gets a new certificate.
 pub(crate) async fn renew(client: &Client, name: &str, record: &Record) -> Result<Endpoint, Failure> {
     let (file, _) = stored(client, name).await?;
-    let logins = Logins { identities: record.identities.clone(), ..file.logins() };
+    let logins = file.logins_with(record.identities.clone());
     let (is_kubernetes, machines) =
         (file.cluster.is_kubernetes(), members::of_group(client, &file.control_plane()).await?);
     let mut candidates = Vec::new();

@@ -1,5 +1,6 @@
 //! Reads a `cluster` file, and expands it into groups and other objects.
 
+mod access;
 pub(super) mod expand;
 pub(super) mod file;
 pub(super) mod offers;

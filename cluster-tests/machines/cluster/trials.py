@@ -22,6 +22,7 @@ from kills import interrupted_delete, kills
 from many_workers import many_workers
 from new_program import new_program
 from only_ssh import only_ssh
+from own_ssh import own_ssh
 from subject import ACCOUNT, Cluster, on
 from support import say
 from topology import STATE
@@ -31,7 +32,7 @@ ALL += [life.full_disk, life.versus_script, cloud_controller, kills, many_worker
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
-ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay]
+ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 

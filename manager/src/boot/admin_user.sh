@@ -5,6 +5,6 @@ id "$user" >/dev/null 2>&1 || useradd -md "/home/$user" -s /bin/bash -G docker -
 mkdir -p /etc/sudoers.d /etc/ssh/sshd_config.d
 (umask 337; echo "$user ALL=(ALL) NOPASSWD:ALL" >"/etc/sudoers.d/$user")
 install -do "$user" -m 700 "/home/$user/.ssh"
-(umask 077; cd "/home/$user/.ssh" && rm -f authorized_keys && echo "$keys" >authorized_keys && chown "$user" authorized_keys)
+(umask 077; cd "/home/$user/.ssh" && rm -f authorized_keys && printf '%s\n' "$keys" >authorized_keys && chown "$user" authorized_keys)
 echo PasswordAuthentication no >/etc/ssh/sshd_config.d/00-infrakit.conf
 systemctl --no-block try-reload-or-restart ssh

@@ -94,8 +94,8 @@ pub struct Provider {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
-    /// The path of a public key, or the key itself.
-    pub ssh_key: String,
+    /// Public keys, and paths of files with public keys.
+    pub ssh_keys: Vec<String>,
     /// What may reach SSH and the APIs.
     pub from: Vec<IpNet>,
     /// TCP ports of workloads, which are open to the internet.
@@ -107,7 +107,7 @@ pub fn is_cluster(key: &ObjectKey) -> bool {
 }
 
 impl Cluster {
-    /// The key in `resolved` of the public SSH key.
+    /// The key in `resolved` of the public SSH keys, one on each line.
     pub const SSH_KEY: &str = "SSHKey";
     /// The key that `resolved` has if the cluster was created with a cloud controller.
     pub const CLOUD_CONTROLLER: &str = "CloudController";
@@ -304,6 +304,11 @@ impl Access {
         from.dedup();
         public_ports.sort_unstable();
         public_ports.dedup();
-        Self { ssh_key: it.get("SSHKey").required().text().unwrap_or_default(), from, public_ports }
+        let keys = it.get("SSHKey").required();
+        let ssh_keys = if keys.value.is_array() { keys.texts() } else { Vec::from_iter(keys.text()) };
+        if keys.value.is_array() && ssh_keys.is_empty() {
+            keys.wrong("the list has no key", "add a public key, or its path");
+        }
+        Self { ssh_keys, from, public_ports }
     }
 }

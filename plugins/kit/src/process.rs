@@ -1,6 +1,8 @@
 //! Runs a program with a timeout and bounded output, in a process group that ends with the run.
 
 use std::io;
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -118,6 +120,11 @@ impl<'a> Runner<'a> {
         })?;
         Ok(Output { status: status?, stdout: stdout.map_err(io::Error::other)??, stderr })
     }
+}
+
+/// A short path by which the programs that this process starts can open a file or a directory, for as long as `file` is open.
+pub fn path_for_children(file: &std::fs::File) -> io::Result<PathBuf> {
+    Ok(std::fs::canonicalize("/proc/self")?.join(format!("fd/{}", file.as_raw_fd())))
 }
 
 /// Kills a process group when it is dropped.

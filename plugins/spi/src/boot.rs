@@ -7,28 +7,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::ssh_keys::{AuthorizedKey, PublicKey};
 
 /// The user that `BootService.AuthorizedKeys` creates.
 pub const ADMIN_USER: &str = "infrakit-admin";
 
 /// The type and the key in a line of a `.pub` file, without the comment. The result is safe within a shell's single quotes.
 pub fn public_key(line: &str) -> Option<String> {
-    let mut words = line.split_whitespace();
-    let (kind, key) = (words.next()?, words.next()?);
-    let decoded = data_encoding::BASE64.decode(key.as_bytes()).ok()?;
-    // A key is a sequence of fields, each after its length. The first field is its type.
-    let (mut fields, mut rest) = (Vec::new(), &decoded[..]);
-    while !rest.is_empty() {
-        let (length, after) = rest.split_first_chunk()?;
-        let (field, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-        fields.push(field);
-        rest = after;
-    }
-    let is_valid = line.trim().lines().count() == 1
-        && fields.len() > 1
-        && fields[0] == kind.as_bytes()
-        && kind.chars().all(|it| it.is_ascii_alphanumeric() || "-@.".contains(it));
-    is_valid.then(|| format!("{kind} {key}"))
+    PublicKey::parse(line).ok().map(|it| it.to_string())
 }
 
 /// Makes new machines fetch their boot script from the managers over TLS, and report each step. Their user data then contains no
@@ -112,10 +98,9 @@ impl BootService {
         let read: Self = crate::properties::read(value, &|_, _| None)
             .map_err(|it| Error::in_properties(model::boot::PROPERTY, it))?;
         check_names("Environment", &read.environment, "_")?;
-        if let Some(at) = read.authorized_keys.iter().position(|it| public_key(it).is_none()) {
-            return Err(Error::invalid(format!(
-                "BootService.AuthorizedKeys[{at}] is not a public SSH key; copy the line in a file such as id_ed25519.pub"
-            )));
+        for (at, line) in read.authorized_keys.iter().enumerate() {
+            AuthorizedKey::parse(line)
+                .map_err(|it| Error::invalid(format!("BootService.AuthorizedKeys[{at}] {it}")))?;
         }
         if let Some(manager) = &read.manager {
             check_names("Manager.Environment", &manager.environment, "_")?;

@@ -121,6 +121,7 @@ pub mod secrets;
 mod server;
 mod shortage;
 mod socket;
+pub mod ssh_keys;
 mod transport;
 mod turns;
 pub mod volumes;

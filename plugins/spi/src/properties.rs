@@ -39,10 +39,15 @@ pub fn read_opaque<T: DeserializeOwned>(whose: &str, properties: &Opaque) -> Res
 }
 
 /// Reads a YAML or JSON file that has this JSON Schema. Each problem has its line.
-pub fn read_file<T: DeserializeOwned>(file: &str, bytes: &[u8], schema: &Value) -> Result<T, Problems> {
+pub fn read_file<T: DeserializeOwned>(
+    file: &str,
+    bytes: &[u8],
+    schema: &Value,
+    elsewhere: &dyn Fn(&str, &str) -> Option<String>,
+) -> Result<T, Problems> {
     let document = model::draft::to_document(file, bytes, schema)?;
     let value = serde_json::from_str(&document.json).unwrap_or_default();
-    read(value, &|_, _| None).map_err(|list| {
+    read(value, elsewhere).map_err(|list| {
         let placed = |it: Problem| Problem { place: Some(document.place(&it.path)), ..it };
         Problems { file: file.to_owned(), list: list.into_iter().map(placed).collect() }
     })

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use blueprint::CLUSTER_TAG;
 use blueprint::cloud_controller::{self, CREATED_FOR_TAG, ServiceResource, ServiceResources};
+use blueprint::{CLUSTER_TAG, Features};
 use futures_util::future::try_join_all;
 use kit::memo::Memo;
 use model::objects::owned::{COLLECTION_TAG, ENTRY_TAG};
@@ -117,9 +117,14 @@ fn without_flag_advice(message: &str) -> String {
     }
 }
 
-/// Repeats a listing that is slow or has failed. Wrong credentials have to fail quickly, but after the provider `has_answered` once, a
-/// failure is probably a short outage.
-async fn listing<T, F>(what: &str, has_answered: bool, list: impl Fn() -> F) -> Result<T, Failure>
+/// Repeats a listing that is slow or has failed, unless the provider has refused it for good. Wrong credentials have to fail quickly, but
+/// after the provider `has_answered` once, a failure is probably a short outage.
+async fn listing<T, F>(
+    what: &str,
+    has_answered: bool,
+    remedy: &str,
+    list: impl Fn() -> F,
+) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, spi::Error>>,
 {
@@ -132,12 +137,24 @@ where
         let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
             || error.message.contains(spi::STILL_RUNNING);
         failures += u32::from(!is_slow && !has_answered);
-        if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
-            return Err(Failure::new(format!("cannot list {what}")).cause(without_flag_advice(&error.message)).remedy(
-                "check your access to the provider, its credentials and Provider.Location, and run the command again",
-            ));
+        if error.class == Class::InvalidSpec || failures == 3 || began.elapsed() > LISTING_TIMEOUT {
+            let failure = Failure::new(format!("cannot list {what}"));
+            return Err(failure.cause(without_flag_advice(&error.message)).remedy(remedy));
         }
         sleep(POLL_INTERVAL * 2).await;
+    }
+}
+
+/// The remedy for a failed listing, which names only fields that the provider has.
+fn listing_remedy(features: &Features) -> &'static str {
+    match (features.hosts, features.location) {
+        (true, _) => {
+            "correct the hosts, Provider.Hosts or Provider.Files.key-file, and run the command again"
+        }
+        (_, Some(_)) => {
+            "check your access to the provider, its credentials and Provider.Location, and run the command again"
+        }
+        (_, None) => "check your access to the provider and its credentials, and run the command again",
     }
 }
 
@@ -157,6 +174,7 @@ pub(super) struct Account {
     /// By the ID of their network.
     service_listings: Memo<Vec<ServiceResource>>,
     has_answered: AtomicBool,
+    listing_remedy: &'static str,
     _served: Served,
     _directory: TempDir,
 }
@@ -203,6 +221,7 @@ impl Account {
             services,
             service_listings: Memo::new(SERVICE_LISTING_INTERVAL),
             has_answered: AtomicBool::new(false),
+            listing_remedy: listing_remedy(&file.blueprint.features()),
             _served: served,
             _directory: directory,
         })
@@ -239,9 +258,10 @@ impl Account {
             |it: &&Asset| it.tag(COLLECTION_TAG) == self.name && it.name() == cloud_controller::NETWORK;
         for network in Vec::from_iter(by_type.iter().flatten().filter(is_network)) {
             let id = &network.instance.id;
-            let fetch = listing("the load balancers of Services", self.has_answered(), || {
-                services.list(id, &machines)
-            });
+            let fetch =
+                listing("the load balancers of Services", self.has_answered(), self.listing_remedy, || {
+                    services.list(id, &machines)
+                });
             for it in self.service_listings.get_or_fetch(id.as_str(), fetch).await? {
                 found.push((
                     self.position(it.deleted_before).unwrap_or_default(),
@@ -291,9 +311,10 @@ impl Account {
 
     async fn list_type(&self, (plugin, holds_data): &(PluginName, bool)) -> Result<Vec<Asset>, Failure> {
         let instances = self.plugin.instances(plugin.subtype());
-        let all =
-            listing(&format!("`{plugin}`"), self.has_answered(), || instances.describe(&self.query, true))
-                .await?;
+        let all = listing(&format!("`{plugin}`"), self.has_answered(), self.listing_remedy, || {
+            instances.describe(&self.query, true)
+        })
+        .await?;
         let assets = all.into_iter().map(|instance| Asset {
             plugin: plugin.clone(),
             instance,
@@ -315,6 +336,29 @@ impl Account {
                     .destroy(&instance.id, "terminate", &Call::default())
                     .await
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listing_that_is_refused_for_good_is_not_repeated() {
+        for has_answered in [false, true] {
+            let calls = Cell::new(0);
+            let list = || {
+                calls.set(calls.get() + 1);
+                std::future::ready(if calls.get() == 1 {
+                    Err(spi::Error::invalid("refused"))
+                } else {
+                    Ok(())
+                })
+            };
+            assert_eq!(listing("hosts", has_answered, "", list).await.unwrap_err().cause, "refused");
         }
     }
 }

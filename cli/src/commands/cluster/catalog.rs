@@ -8,7 +8,7 @@ use model::Description;
 use model::objects::cluster::BackupLocation;
 use template::shell_quote;
 
-use crate::commands::cluster_access::ssh::Remote;
+use crate::commands::cluster_access::ssh::{Remote, without_login_output};
 use crate::commands::cluster_backup::archive::Chunks;
 use crate::commands::cluster_backup::credentials::access_key;
 use crate::commands::cluster_backup::local;
@@ -138,5 +138,5 @@ impl Catalog {
 
 pub(super) fn read_from_machine(remote: &Remote, path: &str) -> Result<Chunks<'static>, Failure> {
     let mut command = remote.as_root(&format!("cat {}", shell_quote(path)));
-    output_of(&mut command, "cannot download the backup from its machine")
+    output_of(&mut command, "cannot download the backup from its machine").map(without_login_output)
 }

@@ -27,7 +27,7 @@ pub(super) async fn run(
     mut secrets: BTreeMap<String, String>,
     global: &Global,
 ) -> Result<Declared, Failure> {
-    file.logins().check_key(&file.public_key()?).await?;
+    file.check_private_key(&file.authorized_keys()?)?;
     if file.cluster.is_kubernetes() {
         Kubeconfigs::open(&file.name)?;
     }
@@ -70,7 +70,7 @@ pub(super) async fn run(
         let architecture = BootService::of(&group.template.flavor.properties)?.and_then(|it| it.architecture);
         targets.extend(Target::of_pool(file, pool, architecture));
     }
-    targets.extend(Target::of_hosts(file).await);
+    targets.extend(Target::of_hosts(file).await?);
     program::check(&targets)?;
     declared.findings().flat_map(|it| it.warnings).chain(expansion.warnings).for_each(|it| report::warn(&it));
     Ok(declared)

@@ -26,7 +26,6 @@ use crate::progress::Steps;
 use crate::report::{self, Failure};
 
 const FUNCTIONS: &str = include_str!("handover.sh");
-/// Each probe is a login.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// sshd blocks an address whose logins fail more often than this.
 const DENIAL_INTERVAL: Duration = Duration::from_secs(5);

@@ -67,16 +67,28 @@ impl Target {
         Some(Self { architecture, system })
     }
 
-    /// The declared hosts that answer. The provider's plugin reports the others.
-    pub(super) async fn of_hosts(file: &ClusterFile) -> Vec<Self> {
+    /// The declared hosts that answer. The provider's plugin reports the others, but it does not read the user's SSH configuration,
+    /// so this fails if that keeps the command from logging in to any host.
+    pub(super) async fn of_hosts(file: &ClusterFile) -> Result<Vec<Self>, Failure> {
+        let logins = file.logins();
         let ask = async |host: &serde_json::Value| {
-            let name = host["name"].as_str()?;
+            let name = host["name"].as_str()?.to_owned();
             let id = format!("{name}@").as_str().into();
             let machine =
                 Description { id, logical_id: None, tags: Default::default(), properties: None, state: None };
             let script =
                 r#"uname -m; getconf GNU_LIBC_VERSION; . /etc/os-release; echo "$ID-${VERSION_ID:-}""#;
-            let output = file.logins().remote(&machine, None).ok()?.run(script).await.ok()?;
+            Some((name, logins.remote(&machine, None).ok()?.run(script).await))
+        };
+        let answers = stream::iter(&file.cluster.provider.hosts).map(ask).buffered(MAX_CONCURRENT_LOGINS);
+        let mut answers: Vec<_> = answers.filter_map(std::future::ready).collect().await;
+        if answers.iter().all(|(_, it)| it.as_ref().is_err_and(|it| it.exit == report::UNREACHABLE))
+            && let Some((_, Err(failure))) = answers.pop()
+        {
+            return Err(failure);
+        }
+        let read = |(name, output): (String, Result<String, Failure>)| {
+            let output = output.ok()?;
             let [architecture, glibc, release] = Vec::from_iter(output.lines()).last_chunk().copied()?;
             let system = System {
                 name: format!("the host `{name}`"),
@@ -85,8 +97,7 @@ impl Target {
             };
             Some(Self { architecture: Architecture::named(architecture)?, system: Some(system) })
         };
-        let answers = stream::iter(&file.cluster.provider.hosts).map(ask).buffered(MAX_CONCURRENT_LOGINS);
-        answers.filter_map(std::future::ready).collect().await
+        Ok(answers.into_iter().filter_map(read).collect())
     }
 }
 
@@ -162,7 +173,7 @@ pub(super) async fn check_upgrade(
     applied: &ClusterFile,
     client: &Client,
 ) -> Result<(), Failure> {
-    let mut targets = Target::of_hosts(file).await;
+    let mut targets = Target::of_hosts(file).await?;
     for pool in applied.cluster.pools() {
         let request =
             api::proto::GroupRequest { group: group_name(&applied.name, &pool.name), ..Default::default() };

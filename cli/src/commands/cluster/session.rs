@@ -13,10 +13,11 @@ use tokio::process::Child;
 
 use super::account::{Asset, summary};
 use crate::commands::boot::manager::SOCKET;
+use crate::commands::cluster_access::connection::cannot_start;
 use crate::commands::cluster_access::docker;
 use crate::commands::cluster_access::home::{self, Phase, Record, is_drill};
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
-use crate::commands::cluster_access::ssh::{Remote, cannot_start};
+use crate::commands::cluster_access::ssh::Remote;
 use crate::commands::cluster_backup::credentials::save_key;
 use crate::commands::cluster_endpoint::{self, host_and_port, is_blocked, is_listening};
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -208,6 +209,7 @@ impl Session {
             record.enter(&file.name, Phase::Running)?;
             endpoint.save_kubeconfig(&file.name, configs)?
         } else {
+            docker::warn_of_login_output(&self.remote).await;
             format!("docker --context {} node ls", docker::add(&file.name)?)
         };
         let tunnel = record

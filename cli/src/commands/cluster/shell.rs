@@ -10,9 +10,9 @@ use super::account::Account;
 use super::session::{self, Session, forward, free_ports};
 use super::source::Source;
 use crate::commands::client;
+use crate::commands::cluster_access::connection::cannot_start;
 use crate::commands::cluster_access::home::Record;
 use crate::commands::cluster_access::members;
-use crate::commands::cluster_access::ssh::cannot_start;
 use crate::commands::cluster_endpoint::host_and_port;
 use crate::commands::cluster_spec::update::stored;
 use crate::global::Global;
@@ -65,9 +65,8 @@ pub(crate) async fn ssh(args: SshArgs, global: &Global) -> Result<u8, Failure> {
         .exit(report::NOT_FOUND)
     })?;
     let (file, _) = stored(&client, name).await?;
-    let mut logins = file.logins();
-    logins.identities =
-        Some(Record::load(name)?.identities).filter(|it| !it.is_empty()).unwrap_or(logins.identities);
+    let saved = Record::load(name)?.identities;
+    let logins = if saved.is_empty() { file.logins() } else { file.logins_with(saved) };
     let control_plane = members::of_group(&client, &file.control_plane()).await?;
     let is_direct = control_plane.iter().any(|it| it.id == machine.id)
         || file.blueprint.login(&file.cluster, &machine).is_some();

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use blueprint::SshLogin;
 use model::Description;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -9,7 +10,7 @@ use spi::boot::ADMIN_USER;
 use template::shell_quote;
 
 use super::home;
-use super::ssh::{Logins, quoted};
+use super::ssh::{Logins, Remote, quoted};
 use crate::contexts::write_privately;
 use crate::report::{self, Failure};
 
@@ -58,6 +59,17 @@ pub(crate) async fn select(logins: &Logins<'_>, machine: &Description) -> Result
         remote.run(&format!("gpasswd -a {} docker", shell_quote(&remote.login.user))).await?;
     }
     write_privately(&path, &text)
+}
+
+/// Docker takes everything that arrives for the engine's reply, and no option of ssh bypasses the login shell.
+pub(crate) async fn warn_of_login_output(remote: &Remote) {
+    if remote.has_login_output().await.unwrap_or(false) {
+        let SshLogin { user, address, .. } = &remote.login;
+        report::warn(&format!(
+            "the login shell of {user} on {address} prints text, which breaks the Docker context; on each control-plane machine, let \
+             that shell print only in interactive sessions, as with `[[ $- = *i* ]] || return` at the top of ~/.bashrc"
+        ));
+    }
 }
 
 /// Returns the name of the context.

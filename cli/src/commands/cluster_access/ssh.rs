@@ -1,9 +1,10 @@
 //! Runs commands on a cluster's machines with the system's `ssh`.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::{Output, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use blueprint::{Blueprint, Cluster, SshLogin, public_address};
@@ -11,21 +12,26 @@ use futures_util::stream::{self, LocalBoxStream, StreamExt, TryStreamExt};
 use model::Description;
 use spi::Location;
 use spi::boot::ADMIN_USER;
+use spi::ssh_keys::PublicKey;
 use tempfile::NamedTempFile;
 use template::shell_quote;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
+use super::connection::{Connection, NO_CONNECTION, cannot_start};
 use super::home::{self, cannot_use};
 use crate::report::{self, Failure};
 
 /// The name of the machine in the generated configuration.
-const ALIAS: &str = "infrakit-machine";
+pub(super) const ALIAS: &str = "infrakit-machine";
+pub(super) const USER_CONFIG: &str = "Match all\nInclude ~/.ssh/config\n";
 /// These override the user's `Host *`, which still supplies an agent or a proxy.
 const OPTIONS: &str = "ConnectTimeout 8\nServerAliveInterval 10\nPreferredAuthentications publickey\nCheckHostIP no\n\
-    GlobalKnownHostsFile /dev/null\nUpdateHostKeys no\nForwardAgent no\nControlPath none\nRemoteCommand none\nLogLevel ERROR\n";
-/// The exit status of `ssh` itself.
-const NO_CONNECTION: i32 = 255;
+    GlobalKnownHostsFile /dev/null\nUpdateHostKeys no\nForwardAgent no\nControlMaster no\nControlPersist no\nControlPath none\n\
+    RemoteCommand none\nPermitLocalCommand no\nLogLevel ERROR\n";
+/// Ends the line before a command's output. The login shell may have printed anything before it.
+const OUTPUT_MARK: &str = "infrakit-output-follows";
+const MAX_CAUSE_BYTES: usize = 2000;
 /// Longer than a backup, and than an upload over a slow line.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(7200);
 /// How long the standard error is read after `ssh` has exited.
@@ -39,20 +45,15 @@ pub(crate) struct Logins<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) blueprint: &'a dyn Blueprint,
     pub(crate) identities: Vec<PathBuf>,
+    pub(crate) has_security_key: bool,
 }
 
 /// A path as an argument in `ssh_config`.
-pub(super) fn quoted(path: &Path) -> Result<String, Failure> {
+pub(crate) fn quoted(path: &Path) -> Result<String, Failure> {
     let text = path.to_str().filter(|it| !it.contains(|it: char| "\"\\%$".contains(it) || it.is_control()));
     let unusable = || Failure::usage(format!("ssh cannot use the path {}", path.display()));
     text.map(|it| format!("\"{it}\""))
         .ok_or_else(|| unusable().remedy("use one without quotes, `\\`, `%` and `$`"))
-}
-
-pub(crate) fn cannot_start(error: std::io::Error) -> Failure {
-    Failure::new("cannot run OpenSSH's client")
-        .cause(error.to_string())
-        .remedy("install it, as with `apt install openssh-client`")
 }
 
 impl Logins<'_> {
@@ -111,10 +112,9 @@ impl Logins<'_> {
         );
         text += &match host_key {
             Some(key) => {
-                let key = spi::boot::public_key(key)
-                    .ok_or_else(|| Failure::new(format!("the SSH host key of {address} is not valid")))?;
-                let kind =
-                    key.split(' ').next().unwrap_or_default().replace("ssh-rsa", "rsa-sha2-512,rsa-sha2-256");
+                let key = PublicKey::parse(key)
+                    .map_err(|_| Failure::new(format!("the SSH host key of {address} is not valid")))?;
+                let kind = key.host_key_algorithms();
                 format!(
                     "StrictHostKeyChecking yes\nUserKnownHostsFile /dev/null\nHostKeyAlgorithms {kind}\nKnownHostsCommand /bin/echo {id} {key}\n"
                 )
@@ -136,11 +136,21 @@ impl Logins<'_> {
         machine: &Description,
         through: Option<&Description>,
     ) -> Result<Remote, Failure> {
-        let text = format!("{}Match all\nInclude ~/.ssh/config\n", self.config(ALIAS, machine, through)?);
+        let login = self.login(machine, through)?;
+        let connection = Connection::to(destination(&login, machine))?;
+        // The first value of an option counts.
+        let mut text = format!("Host {ALIAS}\nControlPath {}\n", connection.socket.display());
+        if let Some(jump) = &login.jump {
+            let shared = Connection::to(destination(jump, through.unwrap_or(machine)))?;
+            text += &format!("Host {ALIAS}-jump\nControlPath {}\n", shared.socket.display());
+        }
+        text += &self.config(ALIAS, machine, through)?;
+        text += USER_CONFIG;
         let directory = home::directory(self.name)?;
         let mut config = NamedTempFile::new_in(std::env::temp_dir()).map_err(cannot_use(&directory))?;
         config.write_all(text.as_bytes()).map_err(cannot_use(&directory))?;
-        Ok(Remote { login: self.login(machine, through)?, config })
+        let prompts = self.has_security_key && std::io::stderr().is_terminal();
+        Ok(Remote { login, config, connection, prompts })
     }
 
     /// The first of these machines that accepts a login.
@@ -157,41 +167,26 @@ impl Logins<'_> {
         }
         Err(last)
     }
+}
 
-    /// Fails unless `ssh` can use the private half of this key without a prompt.
-    pub(crate) async fn check_key(&self, public: &str) -> Result<(), Failure> {
-        let prints_it = async |command: &mut Command| {
-            let output = command.stdin(Stdio::null()).output().await.map_err(cannot_start)?;
-            let has_key = String::from_utf8_lossy(&output.stdout).contains(public);
-            Ok::<_, Failure>((has_key, kit::process::tail(&output.stderr, 200)))
-        };
-        self.identities.iter().chain([&self.known_hosts()?]).try_for_each(|it| quoted(it).map(drop))?;
-        let (is_in_file, why) = match self.identities.first() {
-            Some(file) => {
-                prints_it(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(file)).await?
-            }
-            None => (false, String::new()),
-        };
-        if is_in_file || prints_it(Command::new("ssh-add").arg("-L")).await?.0 {
-            return Ok(());
-        }
-        Err(Failure::new("Access.SSHKey: found no usable private key, in a file or in your SSH agent")
-            .cause(why.trim())
-            .remedy(
-                "put the private key beside the public key, or run `ssh-add` if it has a passphrase; nothing was changed",
-            )
-            .exit(report::INVALID_FILE))
-    }
+/// What distinguishes the connections. Providers reuse addresses, so a machine without a declared key is known by its instance.
+fn destination(login: &SshLogin, machine: &Description) -> String {
+    let SshLogin { address, port, user, host_key, jump } = login;
+    let through = jump.as_ref().map_or("", |it| &it.address);
+    format!("{user} {address} {port} {through} {}", host_key.as_deref().unwrap_or(machine.id.as_str()))
 }
 
 /// One machine.
 pub(crate) struct Remote {
     pub(crate) login: SshLogin,
     config: NamedTempFile,
+    connection: Arc<Connection>,
+    /// Whether ssh may use the terminal to log in.
+    prompts: bool,
 }
 
 impl Remote {
-    /// Further arguments are the remote command.
+    /// Further arguments are the remote command. It uses the shared connection if an earlier command has opened that.
     pub(crate) fn ssh(&self, options: &[&str]) -> Command {
         let mut command = Command::new("ssh");
         command.arg("-F").arg(self.config.path()).args(options).args(["--", ALIAS]).kill_on_drop(true);
@@ -201,11 +196,15 @@ impl Remote {
     /// Runs a script as root, and returns its output. A failure of the connection has the exit code [`report::UNREACHABLE`].
     pub(crate) async fn run(&self, script: &str) -> Result<String, Failure> {
         // The input keeps secrets out of command lines. With the braces, a script that is cut off does not run at all.
-        self.pipe(
-            "sh",
-            stream::iter([Ok(format!("{{\n{script}\n}} </dev/null\n").into_bytes())]).boxed_local(),
-        )
-        .await
+        let input = stream::iter([Ok(format!("{{\n{script}\n}} </dev/null\n").into_bytes())]);
+        let (_, output) = self.pipe("sh", input.boxed_local()).await?;
+        Ok(output)
+    }
+
+    /// Whether the login shell prints text before a command's output.
+    pub(crate) async fn has_login_output(&self) -> Result<bool, Failure> {
+        let (login_output, _) = self.pipe("true", stream::empty().boxed_local()).await?;
+        Ok(!login_output.is_empty())
     }
 
     /// Writes a program, completely or not at all.
@@ -218,15 +217,53 @@ impl Remote {
         self.pipe(&format!("sh -ec {} {path} {size}", shell_quote(script)), input).await.map(drop)
     }
 
-    /// The local command that runs `command` as root on the machine.
+    /// The local command that runs `command` as root on the machine. Its output has to pass through [`without_login_output`].
     pub(crate) fn as_root(&self, command: &str) -> Command {
+        let sudo = if self.login.user == "root" { "" } else { "sudo -n " };
         let mut ssh = self.ssh(&["-T", "-oBatchMode=yes"]);
-        ssh.arg(if self.login.user == "root" { command.to_owned() } else { format!("sudo -n {command}") });
+        // With `exec`, the login shell cannot print anything after the command.
+        ssh.arg(format!(r#"exec {sudo}sh -c 'echo {OUTPUT_MARK}; exec "$@"' sh {command}"#));
         ssh
     }
 
-    async fn pipe(&self, command: &str, mut input: Input<'_>) -> Result<String, Failure> {
-        let address = &self.login.address;
+    fn cannot_log_in(&self, messages: &[u8]) -> Failure {
+        let remedy = match self.login.host_key {
+            Some(_) => {
+                "check the host, its entry in Provider.Hosts, and what ~/.ssh/config sets for all hosts"
+            }
+            None => {
+                "check Access.SSHKey; if Access.From lacks your address, add it and run `infrakit cluster login FILE --update-firewall`"
+            }
+        };
+        let cause = Some(last_lines(messages)).filter(|it| !it.is_empty());
+        Failure::new(format!("cannot log in to {} by SSH", self.login.address))
+            .cause(cause.unwrap_or_else(|| "the connection was closed".to_owned()))
+            .remedy(remedy)
+            .exit(report::UNREACHABLE)
+    }
+
+    /// Returns the output of the login shell, and that of the command.
+    async fn pipe(&self, command: &str, input: Input<'_>) -> Result<(String, String), Failure> {
+        let failed = || Failure::new(format!("a command failed on {}", self.login.address));
+        let output = tokio::time::timeout(COMMAND_TIMEOUT, self.output(command, input)).await;
+        let output = output.map_err(|_| failed().cause("it timed out"))??;
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        match (output.status.code(), stdout.split_once(&format!("{OUTPUT_MARK}\n"))) {
+            (Some(0), Some((before, own))) => Ok((before.to_owned(), own.trim().to_owned())),
+            (Some(0), None) => {
+                Err(failed().cause("the login shell, or a forced command, ended without running it"))
+            }
+            (Some(NO_CONNECTION), _) if output.stderr.is_empty() => {
+                Err(self.cannot_log_in(&self.connection.messages()))
+            }
+            (Some(NO_CONNECTION), _) => Err(self.cannot_log_in(&output.stderr)),
+            _ => Err(failed().cause(last_lines(&output.stderr))),
+        }
+    }
+
+    async fn output(&self, command: &str, mut input: Input<'_>) -> Result<Output, Failure> {
+        let opened = self.connection.open(|options| self.ssh(options), self.prompts).await?;
+        opened.map_err(|messages| self.cannot_log_in(&messages))?;
         let mut child = self
             .as_root(command)
             .stdin(Stdio::piped())
@@ -243,21 +280,31 @@ impl Remote {
             Ok::<_, Failure>(())
         };
         let output = async { output_of(child).await.map_err(cannot_start) };
-        let failed = || Failure::new(format!("a command failed on {address}"));
-        let both = tokio::time::timeout(COMMAND_TIMEOUT, async { tokio::try_join!(write, output) });
-        let ((), output) = both.await.map_err(|_| failed().cause("it timed out"))??;
-        let cause = String::from_utf8_lossy(&output.stderr[output.stderr.len().saturating_sub(2000)..])
-            .trim()
-            .replace('\r', "");
-        match output.status.code() {
-            Some(0) => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            Some(NO_CONNECTION) => Err(Failure::new(format!("cannot log in to {address} by SSH"))
-                .cause(cause)
-                .remedy("check Access.SSHKey; if Access.From lacks your address, add it and run `infrakit cluster login FILE --update-firewall`")
-                .exit(report::UNREACHABLE)),
-            _ => Err(failed().cause(cause)),
-        }
+        Ok(tokio::try_join!(write, output)?.1)
     }
+}
+
+fn last_lines(messages: &[u8]) -> String {
+    kit::process::tail(messages, MAX_CAUSE_BYTES).replace('\r', "")
+}
+
+/// The output of a command from [`Remote::as_root`], without what the login shell has printed.
+pub(crate) fn without_login_output(output: Input<'_>) -> Input<'_> {
+    let mark = format!("{OUTPUT_MARK}\n").into_bytes();
+    // Until the mark is found, this has the latest bytes, in which it may have begun.
+    let mut pending = Some(Vec::new());
+    let skip = move |chunk: Vec<u8>| {
+        let Some(bytes) = &mut pending else { return Some(chunk) };
+        bytes.extend(chunk);
+        let Some(at) = bytes.windows(mark.len()).position(|it| it == mark) else {
+            bytes.drain(..bytes.len().saturating_sub(mark.len()));
+            return None;
+        };
+        let rest = bytes.split_off(at + mark.len());
+        pending = None;
+        Some(rest).filter(|it| !it.is_empty())
+    };
+    output.map_ok(skip).try_filter_map(|it| std::future::ready(Ok(it))).boxed_local()
 }
 
 /// Like `wait_with_output`, but the standard error need not end. `ssh` shares it with its proxy, which it stops with SIGHUP, so under
@@ -290,11 +337,24 @@ mod tests {
         let proxy = format!("nohup sh -c 'while [ -e {} ]; do sleep 0.1; done'", config.path().display());
         writeln!(config, "ConnectTimeout 1\nProxyCommand {proxy}").unwrap();
         let (address, user) = ("127.0.0.1".to_owned(), "root".to_owned());
-        let remote =
-            Remote { login: SshLogin { address, port: 22, user, host_key: None, jump: None }, config };
+        let login = SshLogin { address, port: 22, user, host_key: None, jump: None };
+        let connection = Connection::to("behind a proxy".to_owned()).unwrap();
+        let remote = Remote { login, config, connection, prompts: false };
         let result = tokio::time::timeout(Duration::from_secs(60), remote.run(":")).await;
         let failure = result.expect("the command ends before its proxy").unwrap_err();
         assert_eq!(failure.exit, report::UNREACHABLE);
         assert!(failure.cause.contains("timed out"), "{failure:?}");
+        super::super::connection::close_all();
+    }
+
+    #[tokio::test]
+    async fn a_download_has_no_output_of_the_login_shell_wherever_the_chunks_end() {
+        let data = [b"\xff\0", OUTPUT_MARK.as_bytes(), b"\n\xfe"].concat();
+        let all =
+            [format!("welcome\n\x1b]0;echo {OUTPUT_MARK};\x07{OUTPUT_MARK}\n").as_bytes(), &data].concat();
+        for size in 1..=all.len() {
+            let chunks = stream::iter(all.chunks(size).map(|it| Ok(it.to_vec()))).boxed_local();
+            assert_eq!(without_login_output(chunks).try_concat().await.unwrap(), data, "{size}");
+        }
     }
 }

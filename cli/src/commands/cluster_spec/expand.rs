@@ -80,7 +80,7 @@ impl ClusterFile {
         if is_new {
             self.check_file_variables()?;
         }
-        let key = self.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| self.public_key(), Ok)?;
+        let key = self.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| self.authorized_keys(), Ok)?;
         let set = Vec::from_iter(
             self.plugin.variables.iter().map(String::as_str).filter(|it| self.variable(it).is_some()),
         );
@@ -304,7 +304,7 @@ impl ClusterFile {
         let common = json!({
             "GPUs": pool.gpus,
             "BootService": {
-                "AuthorizedKeys": (!self.blueprint.features().hosts).then(|| [&cluster.resolved[SSH_KEY]]),
+                "AuthorizedKeys": (!self.blueprint.features().hosts).then(|| Vec::from_iter(cluster.resolved[SSH_KEY].lines())),
                 "Manager": is_control_plane.then(|| self.manager_setup()),
             },
         });

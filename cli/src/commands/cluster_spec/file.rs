@@ -9,11 +9,8 @@ use model::objects::ObjectSpec;
 use serde_json::Value;
 
 use super::providers::{GENERIC, blueprint_of};
-use crate::commands::cluster_access::ssh::Logins;
 use crate::commands::served;
 use crate::report::{self, Failure};
-
-const MAX_KEY_BYTES: usize = 16 << 10;
 
 pub(crate) struct ClusterFile {
     /// For messages, and as the start of relative paths.
@@ -100,60 +97,6 @@ impl ClusterFile {
         };
         std::path::absolute(&path).unwrap_or(path)
     }
-
-    pub(crate) fn public_key(&self) -> Result<String, Failure> {
-        let written = &self.cluster.access.ssh_key;
-        if let Some(key) = spi::boot::public_key(written) {
-            return Ok(key);
-        }
-        let wrong = |what: String| self.invalid(format!("Access.SSHKey: {what}"));
-        if written.contains("PRIVATE KEY") {
-            return Err(wrong("this is a private key; write the public key or its path".to_owned()));
-        }
-        let path = self.local_path(written);
-        match read_key(&path) {
-            Ok(Some(key)) => Ok(key),
-            Ok(None) => Err(wrong(format!(
-                "{} is not one public key; name the file that ends in .pub",
-                path.display()
-            ))),
-            Err(error) => Err(wrong(format!("cannot read {}: {error}", path.display())).remedy(
-                "correct the path, or create a key with `ssh-keygen -t ed25519`; nothing was changed",
-            )),
-        }
-    }
-
-    /// The files that `ssh` should try. For a public key, it asks the agent.
-    pub(crate) fn identities(&self) -> Vec<PathBuf> {
-        let written = &self.cluster.access.ssh_key;
-        let public = match spi::boot::public_key(written) {
-            None => Some(self.local_path(written)),
-            key => {
-                let all = std::fs::read_dir(self.local_path("~/.ssh")).into_iter().flatten().flatten();
-                let mut public =
-                    all.map(|it| it.path()).filter(|it| it.extension().is_some_and(|it| it == "pub"));
-                public.find(|it| read_key(it).is_ok_and(|it| it == key))
-            }
-        };
-        let own = public.and_then(|it| [it.with_extension(""), it].into_iter().find(|it| it.is_file()));
-        let of_hosts =
-            self.cluster.provider.files.get("key-file").filter(|_| self.blueprint.features().hosts);
-        own.into_iter().chain(of_hosts.map(|it| self.local_path(it))).collect()
-    }
-
-    pub(crate) fn logins(&self) -> Logins<'_> {
-        Logins {
-            name: &self.name,
-            cluster: &self.cluster,
-            blueprint: self.blueprint,
-            identities: self.identities(),
-        }
-    }
-}
-
-fn read_key(path: &Path) -> std::io::Result<Option<String>> {
-    let bytes = spi::read_limited(path, MAX_KEY_BYTES)?;
-    Ok(model::draft::decode_text(&bytes).ok().and_then(|it| spi::boot::public_key(&it)))
 }
 
 /// An ignored field would mislead, above all `Access.From` without a firewall.

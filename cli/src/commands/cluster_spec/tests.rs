@@ -181,6 +181,44 @@ async fn an_override_replaces_a_generated_field_in_any_case() {
     assert_eq!(expand(&FILE.replace("Size: 2", respelled)).await.unwrap().specs, expected);
 }
 
+#[tokio::test]
+async fn the_machines_get_every_key_once_however_it_is_written() {
+    let [first, second] = [1, 2].map(|it| spi::ssh_keys::PublicKey::ed25519([it; 32]).to_string());
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, bytes: &[u8]| {
+        std::fs::write(directory.path().join(name), bytes).unwrap();
+        directory.path().join(name).display().to_string()
+    };
+    let one = write("one.pub", &[b"# laptop\r\n", first.as_bytes(), b" Ren\xe9\r\n"].concat());
+    let team = write("team", format!("{first} a\nno-pty {second} b\n").as_bytes());
+    let with_keys = async |keys: serde_json::Value| {
+        let (start, _) = FILE.split_once("{SSHKey").unwrap();
+        expand(&format!("{start}{{SSHKey: {keys}}}")).await
+    };
+    let both = [first.clone(), format!("no-pty {second}")];
+    for (keys, expected) in [
+        (serde_json::json!(format!("{first} comment")), &both[..1]),
+        (serde_json::json!(one), &both[..1]),
+        (serde_json::json!(team), &both[..]),
+        (serde_json::json!([one, first, team]), &both[..]),
+    ] {
+        for group in with_keys(keys.clone()).await.unwrap().specs {
+            let boot = spi::boot::BootService::of(&group.template.flavor.properties).unwrap().unwrap();
+            assert_eq!(boot.authorized_keys, expected, "{keys}");
+        }
+    }
+    let many = Vec::from_iter((0..200).map(|it| spi::ssh_keys::PublicKey::ed25519([it; 32]).to_string()));
+    for (keys, expected) in [
+        (serde_json::json!([one, first[..60]]), "Access.SSHKey[1] has a key that is cut off"),
+        (serde_json::json!(write("id", b"-----BEGIN OPENSSH PRIVATE KEY-----\nb3Bl")), "id is a private key"),
+        (serde_json::json!([]), "the list has no key"),
+        (serde_json::json!(many), "user data has room for"),
+    ] {
+        let error = with_keys(keys).await.unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
 #[test]
 fn a_shortage_of_hosts_is_not_blamed_on_a_machine_type() {
     let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";

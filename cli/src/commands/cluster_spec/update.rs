@@ -83,9 +83,9 @@ impl ClusterUpdate {
                 .any(|it| it.state == "Ready" && it.template_revision == status.target_revision);
             file.existing_groups.insert(group.to_string(), ExistingGroup { instance_properties, is_proven });
         }
-        if file.cluster.access.ssh_key != old.cluster.access.ssh_key {
+        if file.cluster.access.ssh_keys != old.cluster.access.ssh_keys {
             file.cluster.resolved.remove(SSH_KEY);
-        } else if file.public_key().is_ok_and(|it| Some(&it) != old.cluster.resolved.get(SSH_KEY)) {
+        } else if file.authorized_keys().is_ok_and(|it| Some(&it) != old.cluster.resolved.get(SSH_KEY)) {
             report::warn(
                 "the key file in Access.SSHKey differs from the cluster's key, and is ignored; to change the key, set Access.SSHKey to another path",
             );
@@ -162,7 +162,7 @@ impl ClusterUpdate {
                     confirm(yes, &format!("This changes cluster `{name}`: {}", requirement.reason()), name)
                         .await?;
                 }
-                Requirement::SshKeyChecked => self.adopt_ssh_key().await?,
+                Requirement::SshKeyChecked => self.adopt_ssh_key()?,
                 // That restarts the plugins, so it is done last.
                 Requirement::HostsDistributed => {}
                 Requirement::BackupStorageChecked => self.check_backup_storage(client).await?,
@@ -184,13 +184,14 @@ impl ClusterUpdate {
         Ok(confirmed.map(|it| it.code().to_owned()).collect())
     }
 
-    async fn adopt_ssh_key(&self) -> Result<(), Failure> {
+    fn adopt_ssh_key(&self) -> Result<(), Failure> {
         let file = &self.file;
-        let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.public_key(), Ok)?;
-        file.logins().check_key(&key).await?;
+        let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.authorized_keys(), Ok)?;
+        file.check_private_key(&key)?;
         let mut record = Record::load(&file.name)?;
-        record.identities.retain(|it| !file.identities().contains(it));
-        record.identities.splice(0..0, file.identities());
+        let identities = file.identities();
+        record.identities.retain(|it| !identities.contains(it));
+        record.identities.splice(0..0, identities);
         record.enter(&file.name, record.phase)
     }
 

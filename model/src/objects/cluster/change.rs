@@ -110,7 +110,7 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
         return Err(FixedField { field, was, is });
     }
     let shrinks_to_one = new.control_plane.size.min() == 1 && old.control_plane.size.min() > 1;
-    let changes_key = new.access.ssh_key != old.access.ssh_key
+    let changes_key = new.access.ssh_keys != old.access.ssh_keys
         || new.resolved.get(Cluster::SSH_KEY) != old.resolved.get(Cluster::SSH_KEY);
     let moves_backups = backup_place(new) != backup_place(old);
     let has_bucket = matches!(backup_place(new), Some((BackupLocation::Bucket { .. }, _)));

@@ -87,8 +87,8 @@ pub(crate) fn declared(file: &str, settings: &Settings) -> Result<Vec<Bmc>, NotM
     let invalid = |why: String| NotMade::Options(format!("machines: {why}"));
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
     let schema = spi::json_schema::<Vec<Declaration>>();
-    let all: Vec<Declaration> =
-        spi::properties::read_file(file, &bytes, &schema).map_err(|it| invalid(it.to_string()))?;
+    let all: Vec<Declaration> = spi::properties::read_file(file, &bytes, &schema, &|_, _| None)
+        .map_err(|it| invalid(it.to_string()))?;
     let (timeout, mut seen) = (timeout(settings)?, BTreeSet::new());
     // The TLS handshake of a BMC can take seconds.
     let client =

@@ -23,8 +23,6 @@ const HOSTS: &str = "Provider.Hosts";
 const KEY_FILE: &str = "Provider.Files.key-file";
 /// The resolved value that marks the hosts as checked, so that a later `apply` needs no login on all of them.
 const CHECKED: &str = "ssh.hosts-checked";
-/// How a key in OpenSSH's format begins if its cipher is `none`, in Base64.
-const UNENCRYPTED_KEY: &str = "b3BlbnNzaC1rZXktdjEAAAAABG5vbmU";
 
 /// A cluster on the hosts of `Provider.Hosts`.
 pub struct ClusterBlueprint;
@@ -62,10 +60,9 @@ impl Blueprint for ClusterBlueprint {
         if cluster.resolved.contains_key(CHECKED) {
             return Ok(());
         }
-        let (hosts, key_file) = (checked(cluster)?, setup.options.get("key-file"));
-        key_file.map_or(Ok(()), |it| check_key(it))?;
-        let connector =
-            Arc::new(Connector::new(key_file.cloned()).map_err(|it| Error::invalid(it.to_string()))?);
+        let hosts = checked(cluster)?;
+        let connector = Connector::new(setup.options.get("key-file"));
+        let connector = Arc::new(connector.map_err(|it| Error::invalid(format!("Provider.Files.{it}")))?);
         let mut fleet =
             Fleet::new(hosts.iter().map(|it| Host::new(it.clone(), Arc::clone(&connector))).collect());
         fleet.survey(Instant::now()).await;
@@ -127,12 +124,11 @@ impl Blueprint for ClusterBlueprint {
 }
 
 fn ssh_login(login: &Login) -> SshLogin {
-    let (kind, key) = login.host_key();
     SshLogin {
         address: login.address.clone(),
         port: login.port(),
         user: login.user().to_owned(),
-        host_key: Some(format!("{kind} {key}")),
+        host_key: Some(login.host_key().map(|it| it.to_string()).unwrap_or_default()),
         jump: None,
     }
 }
@@ -151,6 +147,11 @@ fn checked(cluster: &Cluster) -> Result<Vec<DeclaredHost>, Error> {
     let (hosts, mut addresses) = (declared(cluster)?, BTreeSet::new());
     for (at, host) in hosts.iter().enumerate() {
         let path = format!("{HOSTS}[{at}]");
+        for (field, login) in [("host_key", Some(host.login())), ("jump.host_key", host.jump.clone())] {
+            if let Some(Err(error)) = login.map(|it| it.host_key()) {
+                return Err(Error::invalid(format!("{path}: {field} {error}")));
+            }
+        }
         let address = node_address(cluster, host, &path)?;
         if !addresses.insert(address) {
             let remedy = "declare each host once, and give hosts behind one address a private_address";
@@ -197,21 +198,6 @@ fn node_address(cluster: &Cluster, host: &DeclaredHost, path: &str) -> Result<Ip
         let remedy = "set private_address to the IPv4 address at which the other hosts reach this one";
         wrong(path, format!("a node cannot have the address `{written}`"), remedy)
     })
-}
-
-/// The operator's SSH agent can hide a passphrase, but the managers have no agent.
-fn check_key(file: &str) -> Result<(), Error> {
-    let key = std::fs::read_to_string(file).map_err(|it| {
-        wrong(KEY_FILE, format!("cannot read {file}: {it}"), "write the path of a private key")
-    })?;
-    if !key.contains("PRIVATE KEY-----") {
-        return Err(wrong(KEY_FILE, format!("{file} is not a private key"), "write the path without `.pub`"));
-    }
-    if key.contains("ENCRYPTED") || key.contains("BEGIN OPENSSH") && !key.contains(UNENCRYPTED_KEY) {
-        let what = format!("{file} has a passphrase, which the control plane cannot enter");
-        return Err(wrong(KEY_FILE, what, "create a key for the cluster with `ssh-keygen -N ''`"));
-    }
-    Ok(())
 }
 
 /// A pool takes the hosts that name it. If there are none, it shares the hosts without a pool.

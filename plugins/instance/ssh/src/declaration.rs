@@ -6,6 +6,7 @@ use std::num::NonZeroU16;
 use model::Opaque;
 use model::problem::excerpt;
 use serde::Deserialize;
+use spi::ssh_keys::{KeyError, PublicKey};
 use spi::{Error, Location, NotMade};
 
 /// Every host stores a copy of every record, and each session needs four file descriptors.
@@ -44,26 +45,28 @@ impl Login {
         self.user.as_deref().unwrap_or("root")
     }
 
-    /// The type and the key, without the comment.
-    pub(crate) fn host_key(&self) -> (&str, &str) {
-        let mut words = self.host_key.split_whitespace();
-        (words.next().unwrap_or_default(), words.next().unwrap_or_default())
+    pub(crate) fn host_key(&self) -> Result<PublicKey, KeyError> {
+        PublicKey::of_host(&self.host_key)
     }
 
-    fn problem(&self) -> Option<&'static str> {
-        let (kind, key) = self.host_key();
-        // A key begins with its type, after a length of four bytes.
-        let key = data_encoding::BASE64.decode(key.as_bytes()).unwrap_or_default();
+    fn problem(&self) -> Option<String> {
         if !is_address(&self.address) {
-            Some("address is not valid; write an IP address or a DNS name, without a user or a port")
-        } else if !self.user().split('@').all(is_name) {
-            Some("user is not valid; use letters, digits and `-_.@`")
-        } else if !is_name(kind) || !key.get(4..).is_some_and(|it| it.starts_with(kind.as_bytes())) {
-            Some(
-                "host_key is not a public key; copy the line in the host's /etc/ssh/ssh_host_ed25519_key.pub",
-            )
-        } else {
-            None
+            return Some(
+                "address is not valid; write an IP address or a DNS name, without a user or a port"
+                    .to_owned(),
+            );
+        }
+        if !self.user().split('@').all(is_name) {
+            return Some("user is not valid; use letters, digits and `-_.@`".to_owned());
+        }
+        match self.host_key() {
+            // Earlier releases stored such keys. They fail the login to their own host, and must not stop the plugin.
+            Ok(_) | Err(KeyError::Damaged | KeyError::SeveralHosts | KeyError::InLine(..)) => None,
+            Err(KeyError::NotPublic) => Some(
+                "host_key is not a public key; copy the line in the host's /etc/ssh/ssh_host_ed25519_key.pub, or from `ssh-keyscan`"
+                    .to_owned(),
+            ),
+            Err(error) => Some(format!("host_key {error}")),
         }
     }
 }
@@ -88,7 +91,7 @@ impl DeclaredHost {
             return Some("private_address is not valid; write an IP address or a DNS name".to_owned());
         }
         let of_jump = self.jump.as_ref().and_then(Login::problem).map(|it| format!("jump.{it}"));
-        self.login().problem().map(str::to_owned).or(of_jump)
+        self.login().problem().or(of_jump)
     }
 }
 
@@ -106,13 +109,28 @@ fn is_address(text: &str) -> bool {
 pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
     let invalid = |why: String| NotMade::Options(format!("hosts: {why}"));
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
-    let hosts = spi::properties::read_file(file, &bytes, model::draft::hosts_schema());
+    let hosts = spi::properties::read_file(file, &bytes, model::draft::hosts_schema(), &equivalent);
     checked(file, hosts.map_err(|it| invalid(it.to_string()))?).map_err(|it| invalid(it.message))
+}
+
+/// What to write instead of a field from the host lists of k0sctl, RKE and KubeOne.
+fn equivalent(_path: &str, field: &str) -> Option<String> {
+    let advice = match field.to_ascii_lowercase().as_str() {
+        "role" | "roles" => "use `pool`, which in a cluster is `control-plane` or a name in Workers",
+        "bastion" => "use `jump`",
+        "keypath" | "ssh_key_path" | "sshprivatekeyfile" => "all hosts use the plugin's option `key-file`",
+        "ssh" => "write `address`, `port` and `user` as fields of the host itself",
+        _ => return None,
+    };
+    Some(advice.to_owned())
 }
 
 /// `source` is the file or the field that has the list.
 pub(crate) fn parse(source: &str, json: &Opaque) -> Result<Vec<DeclaredHost>, Error> {
-    checked(source, spi::properties::read_opaque(source, json)?)
+    let value =
+        serde_json::from_str(json.as_json()).map_err(|it| Error::invalid(format!("{source}: {it}")))?;
+    let hosts = spi::properties::read(value, &equivalent).map_err(|it| Error::in_properties(source, it))?;
+    checked(source, hosts)
 }
 
 fn checked(source: &str, hosts: Vec<DeclaredHost>) -> Result<Vec<DeclaredHost>, Error> {

@@ -1,15 +1,26 @@
 //! Why a host cannot be used. `ssh` has one exit code for all its errors, so its messages are parsed to find the cause.
 
+use spi::ssh_keys::KeyError;
+
 /// The name under which a jump host's key is pinned. `ssh` prints it when that key has changed.
 pub(crate) const JUMP_ALIAS: &str = "infrakit-jump";
+
+/// The field with the key of the server that a text of `ssh`, or an alias, is about.
+pub(crate) fn host_key_field(text: &str) -> &'static str {
+    if text.contains(JUMP_ALIAS) { "jump.host_key" } else { "host_key" }
+}
 
 /// Each message has the form `WHAT; REMEDY`.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum HostFailure {
     #[error("the SSH key was refused ({0}); check key-file, and that user's authorized_keys")]
     KeyRefused(String),
-    #[error("the host key has changed; if you expected that, update {0} in the hosts file")]
+    #[error(
+        "the host key has changed, or is not the declared one; if you expected that, update {0} in the list of hosts"
+    )]
     HostKeyChanged(&'static str),
+    #[error("{0} {1}")]
+    InvalidHostKey(&'static str, KeyError),
     #[error(
         "sudo needs a password or is not allowed ({0}); give the user NOPASSWD in sudoers, or connect as root"
     )]
@@ -42,7 +53,7 @@ impl HostFailure {
                 .or_else(|| line("sudoers"))
                 .map_or_else(|| Self::Command(kit::escape::line(stderr)), Self::Sudo)
         } else if stderr.contains("Host key verification failed") || stderr.contains("no matching host key") {
-            Self::HostKeyChanged(if stderr.contains(JUMP_ALIAS) { "jump.host_key" } else { "host_key" })
+            Self::HostKeyChanged(host_key_field(stderr))
         } else if let Some(denied) = line("Permission denied (").or_else(|| line("Too many authentication")) {
             Self::KeyRefused(line("Load key").unwrap_or(denied))
         } else if stderr.contains("open failed: administratively prohibited") {
@@ -61,5 +72,10 @@ impl HostFailure {
     /// Whether the host may be off. Any other failure needs an operator.
     pub(crate) fn is_outage(&self) -> bool {
         matches!(self, Self::TimedOut | Self::Disconnected(_))
+    }
+
+    /// Whether another attempt is certain to fail in the same way.
+    pub(crate) fn is_definite(&self) -> bool {
+        !self.is_outage() && !matches!(self, Self::Command(_))
     }
 }

@@ -13,6 +13,8 @@ use crate::record::{Claim, ClaimPhase, HostRecord};
 
 /// How many hosts an error names. `infrakit doctor` shows the others.
 const MAX_PROBLEMS: usize = 2;
+/// Long enough for a second login after one that has timed out.
+const SHORT_OUTAGE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Fleet {
     pub(crate) hosts: Vec<Host>,
@@ -56,6 +58,20 @@ impl Fleet {
         Err(Error::unsure(format!(
             "only {answering} of {all} hosts answer over SSH, and the plugin needs at least half{problems}"
         )))
+    }
+
+    /// The same for a listing. It changes nothing, so its error can tell the caller whether to wait.
+    pub(crate) fn require_quorum_to_list(&self) -> Result<(), Error> {
+        let is_quorum =
+            |counts: fn(&Host) -> bool| self.hosts.iter().filter(|it| counts(it)).count() >= self.quorum();
+        let class = if is_quorum(|it| it.answers() || it.outage().is_some_and(|it| it < SHORT_OUTAGE)) {
+            Class::Unsure
+        } else if is_quorum(|it| !it.failure.as_ref().is_some_and(HostFailure::is_definite)) {
+            Class::Internal
+        } else {
+            Class::InvalidSpec
+        };
+        self.require_quorum().map_err(|it| Error::new(class, it.message))
     }
 
     /// The record that a host should have instead of its own.

@@ -112,7 +112,8 @@ impl Instances for SshInstances {
     }
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        let fleet = self.with_quorum(deadline(&Call::default())).await?;
+        let fleet = self.surveyed(deadline(&Call::default())).await?;
+        fleet.require_quorum_to_list()?;
         let mut all = listing::describe(&fleet, properties);
         all.retain(|it| kit::tags::has_all(&it.tags, wanted));
         Ok(all)

@@ -10,6 +10,7 @@ mod failure;
 mod fleet;
 mod host;
 mod instances;
+mod key_file;
 mod listing;
 mod probe;
 mod record;
@@ -58,7 +59,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     })?;
     let instances = Arc::new(instances::SshInstances::new(
         declaration::read(file)?,
-        session::Connector::new(setup.options.get("key-file").cloned())?,
+        session::Connector::new(setup.options.get("key-file"))?,
         setup.period("abandon-after", ABANDON_AFTER)?,
     ));
     Ok(Plugin::default()

@@ -16,7 +16,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::declaration::{DeclaredHost, Login};
-use crate::failure::{HostFailure, JUMP_ALIAS};
+use crate::failure::{HostFailure, JUMP_ALIAS, host_key_field};
+use crate::key_file::KeyFile;
 
 const FUNCTIONS: &str = concat!(include_str!("host.sh"), include_str!("reset.sh"), include_str!("probe.sh"));
 /// Begins the last line of a reply, before the exit status.
@@ -43,39 +44,30 @@ const OPTIONS: [&str; 8] = [
 ];
 
 pub(crate) struct Connector {
-    key_file: Option<String>,
+    key_file: Option<KeyFile>,
     jump_logins: Semaphore,
 }
 
 impl Connector {
-    pub(crate) fn new(key_file: Option<String>) -> Result<Self, NotMade> {
-        if let Some(file) = &key_file {
-            let invalid = |why: String| NotMade::Options(format!("key-file: {why}"));
-            let key = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
-            if file.contains(['%', '$']) {
-                return Err(invalid(format!("ssh would expand the `%` or `$` in {file}; use another path")));
-            }
-            if key.ends_with(b"OPENSSH PRIVATE KEY-----") {
-                return Err(invalid(format!("ssh cannot read {file} without a final line break; add one")));
-            }
-        }
+    pub(crate) fn new(key_file: Option<&String>) -> Result<Self, NotMade> {
+        let key_file = key_file.map(|it| KeyFile::read(it)).transpose()?;
         Ok(Self { key_file, jump_logins: Semaphore::new(MAX_JUMP_LOGINS) })
     }
 
     /// No configuration file is read, so that every manager connects in the same way.
-    fn arguments(&self, login: &Login, alias: &str) -> Vec<String> {
-        let (kind, key) = login.host_key();
+    fn arguments(&self, login: &Login, alias: &str) -> Result<Vec<String>, HostFailure> {
+        let key = login.host_key().map_err(|it| HostFailure::InvalidHostKey(host_key_field(alias), it))?;
         let mut all = Vec::from(["-T", "-F", "none", "-l", login.user()].map(str::to_owned));
         all.extend(OPTIONS.map(|it| format!("-o{it}")));
         // Otherwise the server may present a key of another type.
-        all.push(format!("-oHostKeyAlgorithms={}", kind.replace("ssh-rsa", "rsa-sha2-512,rsa-sha2-256")));
+        all.push(format!("-oHostKeyAlgorithms={}", key.host_key_algorithms()));
         all.push(format!("-oHostKeyAlias={alias}"));
-        all.push(format!("-oKnownHostsCommand=/bin/echo {alias} {kind} {key}"));
+        all.push(format!("-oKnownHostsCommand=/bin/echo {alias} {key}"));
         if let Some(file) = &self.key_file {
-            all.extend(["-oIdentitiesOnly=yes".to_owned(), format!("-i{file}")]);
+            all.extend(["-oIdentitiesOnly=yes".to_owned(), format!("-i{}", file.path.display())]);
         }
         all.extend([format!("-p{}", login.port()), login.address.clone()]);
-        all
+        Ok(all)
     }
 
     pub(crate) async fn open(&self, host: &DeclaredHost) -> Result<Session, HostFailure> {
@@ -85,11 +77,11 @@ impl Connector {
             // ProxyJump would not pass the options on.
             command.arg(format!(
                 "-oProxyCommand=ssh -W '[%h]:%p' {}",
-                quoted(&self.arguments(jump, JUMP_ALIAS))
+                quoted(&self.arguments(jump, JUMP_ALIAS)?)
             ));
         }
         let mut child = command
-            .args(self.arguments(&login, "infrakit-host"))
+            .args(self.arguments(&login, "infrakit-host")?)
             .arg(if login.user() == "root" { "bash --norc" } else { "sudo -n bash --norc" })
             // ssh runs the ProxyCommand with this shell, and that of a service's user is nologin.
             .env("SHELL", "/bin/sh")

@@ -48,6 +48,8 @@ fn unsuitable_hosts_are_refused() {
         (json!({"address": "10.96.0.9"}), "inside Kubernetes.ServiceSubnet"),
         (json!({"private_address": "node.example"}), "set private_address"),
         (json!({"host_key": "AAAA"}), "host_key is not a public key"),
+        (json!({"host_key": HOST_KEY[..60]}), "[2]: host_key has a key that is cut off"),
+        (json!({"role": "controller"}), "use `pool`"),
         (json!({"usr": "deploy"}), "usr"),
     ] {
         let error = ClusterBlueprint.layout("prod", &cluster(&last)).unwrap_err().message;
@@ -72,13 +74,22 @@ async fn the_key_must_be_private_and_have_no_passphrase() {
     let (mut cluster, file) = (cluster(&json!({})), tempfile::NamedTempFile::new().unwrap());
     let options = [("key-file".to_owned(), file.path().display().to_string())].into();
     let setup = Setup { name: "ssh".to_owned(), directory: std::env::temp_dir(), options };
-    let pem = |kind: &str, bytes: &[u8]| {
-        format!("-----BEGIN {kind} PRIVATE KEY-----\n{}\n", data_encoding::BASE64.encode(bytes))
-    };
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("key");
+    let mut generate = std::process::Command::new("ssh-keygen");
+    assert!(
+        generate.args(["-qN", "a passphrase", "-t", "ed25519", "-f"]).arg(&path).status().unwrap().success()
+    );
+    let encrypted = std::fs::read_to_string(path).unwrap();
     for (key, expected) in [
-        (HOST_KEY.to_owned(), "is not a private key"),
-        (pem("OPENSSH", b"openssh-key-v1\0\0\0\0\naes256-ctr"), "has a passphrase"),
-        (pem("ENCRYPTED", b""), "has a passphrase"),
+        (HOST_KEY, "is not a private key"),
+        (&encrypted, "has a passphrase"),
+        (&encrypted[..200], "cut off"),
+        (
+            "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n",
+            "has a passphrase",
+        ),
+        ("PuTTY-User-Key-File-3: ssh-ed25519\n", "PuTTY"),
     ] {
         std::fs::write(file.path(), key).unwrap();
         let error = ClusterBlueprint.resolve("prod", &mut cluster, &setup).await.unwrap_err().message;
@@ -91,8 +102,14 @@ async fn the_key_must_be_private_and_have_no_passphrase() {
 }
 
 #[test]
+fn a_stored_cluster_with_a_damaged_host_key_still_opens() {
+    assert!(ClusterBlueprint.plugin("prod", &cluster(&json!({"host_key": HOST_KEY[..60]}))).is_ok());
+}
+
+#[test]
 fn the_login_is_the_declared_one() {
-    let jump = json!({"address": "bastion.example", "host_key": format!("{HOST_KEY} comment")});
+    let jump =
+        json!({"address": "bastion.example", "host_key": format!("bastion.example {HOST_KEY} comment")});
     let cluster = cluster(&json!({"user": "deploy", "port": 2222, "jump": jump}));
     let id = InstanceId::new("h3@token");
     let instance = Description { id, logical_id: None, tags: [].into(), properties: None, state: None };

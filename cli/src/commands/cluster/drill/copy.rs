@@ -4,6 +4,7 @@ use std::path::Path;
 
 use blueprint::{NodePool, Orchestrator};
 use serde_json::{Value, json};
+use spi::ssh_keys::{PublicKey, is_key_text};
 
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::home;
@@ -105,10 +106,13 @@ pub(super) fn of(
         remove(&mut properties, &["Provider"], &["Network"]);
     }
     let absolute = |path: &str| json!(original.local_path(path).display().to_string());
-    if spi::boot::public_key(&cluster.access.ssh_key).is_none() {
-        original.public_key()?;
-        *field(&mut properties, &["Access", "SSHKey"]) = absolute(&cluster.access.ssh_key);
-    }
+    original.authorized_keys()?;
+    let keys =
+        cluster.access.ssh_keys.iter().map(|it| if is_key_text(it) { json!(it) } else { absolute(it) });
+    *field(&mut properties, &["Access", "SSHKey"]) = match Vec::from_iter(keys).as_slice() {
+        [only] => only.clone(),
+        several => json!(several),
+    };
     for (key, path) in &cluster.provider.files {
         *field(&mut properties, &["Provider", "Files", key]) = absolute(path);
     }
@@ -137,7 +141,7 @@ fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Fail
         model::draft::to_document(&path.display().to_string(), &bytes, model::draft::hosts_schema())?;
     let hosts: Vec<Value> = serde_json::from_str(&parsed.json)
         .map_err(|_| invalid("the file is not a list of hosts".to_owned()))?;
-    let key = |it: &Value| it["host_key"].as_str().and_then(spi::boot::public_key);
+    let key = |it: &Value| it["host_key"].as_str().and_then(|it| PublicKey::of_host(it).ok());
     let endpoint = |it: &Value| (it["address"].clone(), it["port"].as_u64().unwrap_or(22));
     let is_taken = |it: &&Value| {
         original.cluster.provider.hosts.iter().any(|own| key(own) == key(it) || endpoint(own) == endpoint(it))
