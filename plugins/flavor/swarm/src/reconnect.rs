@@ -4,7 +4,8 @@
 //! hint, checks that a manager of its own Swarm listens there, and gives the address to Docker. The worker keeps its node and its
 //! certificate, so it needs no join token and leaves no old node behind.
 //!
-//! The same script restarts Docker if the worker has lost its overlay networks, which [`crate::overlays`] reports.
+//! The same script holds Docker's start until the machine has its address, and restarts Docker if the worker has lost its overlay
+//! networks, which [`crate::overlays`] reports.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,7 +31,10 @@ cat >/etc/docker/infrakit-reconnect.sh <<'END'
 cat >/etc/systemd/system/infrakit-reconnect.service <<'END'
 [Unit]
 Description=Reconnects this Swarm worker
+Before=docker.service
 [Service]
+ExecStartPre=/bin/sh /etc/docker/infrakit-reconnect.sh wait
+TimeoutStartSec=10min
 ExecStart=/bin/sh /etc/docker/infrakit-reconnect.sh
 Restart=always
 RestartSec=5
@@ -92,7 +96,7 @@ mod tests {
 
     fn run(setup: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
-        let script = SCRIPT.replace("=/run/", "=./");
+        let script = SCRIPT.replace("=/run/", "=./").replace("/var/lib/docker/", "./");
         let mut shell = std::process::Command::new("sh");
         shell.args(["-c", &format!("{MACHINE}\n{setup}\n{script}")]).current_dir(&directory);
         assert_eq!(String::from_utf8_lossy(&shell.output().unwrap().stderr), "", "{setup}");
@@ -118,6 +122,24 @@ mod tests {
             let directory = run(&format!("state=active {setup}"));
             let log = std::fs::read_to_string(directory.path().join("restarted")).unwrap_or_default();
             assert_eq!(log.len(), restarts, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_start_of_docker_waits_for_the_lease_of_a_worker_that_has_joined() {
+        for (joined, addresses, seconds) in [
+            ("10.0.0.1:2377", "own=10.0.0.5", 0),
+            ("10.0.0.1:2377", "own= later='169.254.1.1 169.254.1.1 10.0.0.5'", 3),
+            ("10.0.0.1:2377", "own=169.254.1.1 later=", 300),
+            ("manager.example.com:2377", "own= later=", 0),
+            ("", "own= later=", 0),
+        ] {
+            let directory = run(&format!(
+                r#"set -- wait; {addresses}; echo '{{"RemoteAddr":"{joined}"}}' >swarm/docker-state.json
+                sleep() {{ echo >>slept; own=${{later%% *}}; later=${{later#* }}; }}"#
+            ));
+            let slept = std::fs::read_to_string(directory.path().join("slept")).unwrap_or_default();
+            assert_eq!(slept.len(), seconds, "{joined} {addresses}");
         }
     }
 

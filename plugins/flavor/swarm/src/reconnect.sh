@@ -43,9 +43,22 @@ find_manager() {
   sleep 0.5
 }
 
-# Docker chooses its address when it starts, which may be before the DHCP server has answered.
+own_address() { # a manager
+  ip route get "$(echo "${1%:*}" | tr -d '[]')" 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p'
+}
+
+# When Docker starts, it takes the address from which it reaches the manager that it has joined. Without a DHCP lease, it fails or
+# takes a link-local address. So its start waits for the lease, for up to five minutes.
+wait_for_address() {
+  joined=$(sed -n 's/.*"RemoteAddr":"\([0-9.]*:[0-9]*\)".*/\1/p' /var/lib/docker/swarm/docker-state.json 2>/dev/null)
+  [ -n "$joined" ] || return 0
+  for _ in $(seq 300); do
+    case $(own_address "$joined") in '' | 169.254.*) sleep 1 ;; *) return 0 ;; esac
+  done
+}
+
 has_wrong_address() { # the advertised address, a manager
-  own=$(ip route get "$(echo "${2%:*}" | tr -d '[]')" 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')
+  own=$(own_address "$2")
   case $own in '' | "$1" | 169.254.*) return 1 ;; esac
   # An address that was given at the join stays after a restart.
   grep -qs '"AdvertiseAddr":""' "$swarm/docker-state.json" && grep -qs '"LocalAddr":""' "$swarm/docker-state.json" || return
@@ -89,6 +102,7 @@ check_networks() { # the advertised address, a manager
   remove_leftover_links
 }
 
+if [ "${1:-}" = wait ]; then wait_for_address; exit 0; fi
 isolated=0 restarted=/run/infrakit-reconnect.restarted
 while :; do
   # shellcheck disable=SC2046 # A list of words.
