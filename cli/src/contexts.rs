@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
-use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -227,16 +226,9 @@ fn write(path: &Path, context: &Context) -> Result<(), Failure> {
 
 /// Writes a file that only this user can read, in a directory that is created.
 pub(crate) fn write_privately(path: &Path, text: &str) -> Result<(), Failure> {
-    let written = || -> std::io::Result<()> {
-        let dir = path.parent().unwrap_or(Path::new("."));
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        // Written to a temporary file and renamed, so that it is never incomplete.
-        let mut file = tempfile::NamedTempFile::new_in(dir)?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(path).map(drop).map_err(|it| it.error)
-    };
-    written().map_err(|error| failed(path, &error))
+    let dir = path.parent().unwrap_or(Path::new("."));
+    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    created.and_then(|()| spi::write_atomically(path, text, 0o600)).map_err(|error| failed(path, &error))
 }
 
 /// Removes a context; false if there was none.

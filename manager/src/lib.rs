@@ -21,7 +21,6 @@ mod observability;
 mod pki;
 pub mod plugin_list;
 mod plugins;
-pub mod private_file;
 mod reachability;
 mod replica_thread;
 mod service;

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use api::proto as pb;
 use clap::Args;
-use manager::private_file::save;
 use raft::{Backup, Head, Key};
 use serde_json::json;
 use tokio_stream::StreamExt;
@@ -81,7 +80,7 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
     let bytes = fetch(&client(global).await?).await?;
     let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;
-    save(&file, &sealed)
+    spi::write_atomically(&file, &sealed, 0o600)
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     show(&head, global)
 }

@@ -1,7 +1,6 @@
 //! `infrakit kubeconfig`: issues admin credentials for a Kubernetes cluster.
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::proto as pb;
 use clap::Args;
@@ -37,15 +36,8 @@ pub(crate) async fn run(args: KubeconfigArgs, global: &Global) -> Result<u8, Fai
     let request = pb::CredentialsRequest { group: args.group, format: "kubeconfig".into(), lifetime_seconds };
     let reply = client(global).await?.call(async |c| c.flavors().credentials(request.clone()).await).await?;
     let Some(file) = args.file else { return output::raw(reply.text.as_bytes()).map(|()| 0) };
-    write_private(&file, &reply.text)
+    spi::write_atomically(&file, &reply.text, 0o600)
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     output::done(global.output, &format!("wrote {}, which is valid for {}", file.display(), args.expires))
         .map(|()| 0)
-}
-
-/// A temporary file is readable only by its owner, whatever the mode of the file that it replaces.
-fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
-    let mut file = tempfile::NamedTempFile::new_in(std::path::absolute(path)?.with_file_name(""))?;
-    file.write_all(text.as_bytes())?;
-    file.persist(path).map(drop).map_err(|it| it.error)
 }

@@ -12,7 +12,6 @@ use raft::{Backup, Key, Replica, Role};
 use crate::clock::Clock;
 use crate::observability::metrics::Metrics;
 use crate::pki::keyfile;
-use crate::private_file::save;
 
 /// The name of a key file next to backups.
 pub const KEY_FILE: &str = "backup.key";
@@ -58,7 +57,7 @@ impl Schedule {
         let bytes = state.backup_key.as_ref().and_then(|it| it.key.expose().try_into().ok());
         let key =
             Key::new(bytes.ok_or_else(|| io::Error::other("the leader has not created the backup key yet"))?);
-        save(&self.dir.join(USES_CLUSTER_KEY), b"")?;
+        spi::write_atomically(&self.dir.join(USES_CLUSTER_KEY), "", 0o600)?;
         if let Some(copy) = &self.key_copy {
             save_key(copy, &key)?;
         }
@@ -73,7 +72,7 @@ pub(crate) fn export_status(state: &State) -> &'static str {
 
 /// Writes a key file, readable by this user only.
 pub fn save_key(path: &Path, key: &Key) -> io::Result<()> {
-    save(path, format!("{}\n", data_encoding::HEXLOWER.encode(key.expose())).as_bytes())
+    spi::write_atomically(path, format!("{}\n", data_encoding::HEXLOWER.encode(key.expose())), 0o600)
 }
 
 /// The change that gives the cluster a backup key if it has none.
@@ -159,7 +158,7 @@ fn write(schedule: &Schedule, backup: &Backup) -> io::Result<PathBuf> {
     let head = &backup.head;
     let stem = format!("{}-", head.cluster.short());
     let path = schedule.dir.join(format!("{stem}{:010}-{:012}{SUFFIX}", head.lineage, head.last.index));
-    save(&path, &backup.seal(&key))?;
+    spi::write_atomically(&path, backup.seal(&key), 0o600)?;
     let ours = |name: &String| name.starts_with(&stem) && name.ends_with(SUFFIX);
     let files = std::fs::read_dir(&schedule.dir)?;
     let mut names: Vec<String> =

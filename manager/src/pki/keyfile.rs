@@ -2,13 +2,12 @@
 //! then the manager needs an unlock key to start.
 
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use model::access::Secret;
 use raft::Key;
-
-use crate::private_file;
+use spi::AtomicFile;
 
 /// The name of the file. It holds 64 hexadecimal digits, or `locked` and more of them.
 pub(crate) const FILE: &str = "key";
@@ -62,7 +61,9 @@ pub fn lock(dir: &Path, unlock: Option<&Secret>) -> io::Result<String> {
     let key = key(dir, false, unlock)?;
     let unlocking = Key::draw();
     let locked = data_encoding::HEXLOWER.encode(&unlocking.lock(&key));
-    private_file::save(&dir.join(FILE), format!("{LOCKED}{locked}\n").as_bytes())?;
+    // A crash may have left a copy of a key that is not locked.
+    AtomicFile::remove_unfinished(dir, |name| [FILE, BACKUP_KEY].contains(&name))?;
+    spi::write_atomically(&dir.join(FILE), format!("{LOCKED}{locked}\n"), 0o600)?;
     // The backup key opens the same state. If it cannot be removed, the unlock key must still be returned.
     if let Err(error) = std::fs::remove_file(dir.join(BACKUP_KEY))
         && error.kind() != io::ErrorKind::NotFound
@@ -76,7 +77,7 @@ pub fn lock(dir: &Path, unlock: Option<&Secret>) -> io::Result<String> {
 pub fn unlock(dir: &Path, unlock: Option<&Secret>) -> io::Result<()> {
     let key = key(dir, false, unlock)?;
     let text = format!("{}\n", data_encoding::HEXLOWER.encode(key.expose()));
-    private_file::save(&dir.join(FILE), text.as_bytes())
+    spi::write_atomically(&dir.join(FILE), text, 0o600)
 }
 
 /// Parses an unlock key.
@@ -142,12 +143,9 @@ fn read(path: &Path) -> io::Result<Stored> {
 
 /// Syncs it to the disk before anything is encrypted with it.
 fn write_new(path: &Path, key: &Key) -> io::Result<()> {
-    let mut options = std::fs::File::options();
-    let mut file = options.create_new(true).write(true).mode(0o600).open(path)?;
-    writeln!(file, "{}", data_encoding::HEXLOWER.encode(key.expose()))?;
-    file.sync_all()?;
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    std::fs::File::open(dir)?.sync_all()
+    let new = AtomicFile::create(path, 0o600)?;
+    writeln!(new.file(), "{}", data_encoding::HEXLOWER.encode(key.expose()))?;
+    new.commit_new()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use crate::route_table::{self, Entry, RouteTable};
@@ -66,17 +66,15 @@ fn would_expose(original: &Path, copies: &Path) -> bool {
 
 /// The copy has the owner and the permissions of the original.
 fn duplicate(original: &Path, directory: &Path, copy: &Path) -> io::Result<()> {
-    let (mut source, part) = (File::open(original)?, directory.join("part"));
+    let mut source = File::open(original)?;
     let metadata = source.metadata()?;
     fs::create_dir_all(directory)?;
     fs::set_permissions(directory, Permissions::from_mode(0o755))?;
-    let _ = fs::remove_file(&part);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&part)?;
-    fchown(&file, Some(metadata.uid()), Some(metadata.gid()))?;
-    file.set_permissions(metadata.permissions())?;
-    io::copy(&mut source, &mut file)?;
-    file.sync_all()?;
-    fs::rename(part, copy)
+    let new = spi::AtomicFile::create(copy, 0o600)?;
+    fchown(new.file(), Some(metadata.uid()), Some(metadata.gid()))?;
+    new.file().set_permissions(metadata.permissions())?;
+    io::copy(&mut source, &mut new.file())?;
+    new.commit()
 }
 
 #[cfg(test)]

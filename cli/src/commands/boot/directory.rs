@@ -1,8 +1,7 @@
 //! The files by which a boot continues after a reboot. The stub in the user data writes the first of them.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::report::Failure;
@@ -54,20 +53,13 @@ impl Directory {
     /// A power cut leaves the old file or the new one. Only the owner can read or run it.
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
         let path = self.path.join(name);
-        let replace = || {
-            let unfinished = path.with_extension("new");
-            let mut file =
-                OpenOptions::new().create(true).truncate(true).write(true).mode(0o700).open(&unfinished)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            std::fs::rename(unfinished, &path)?;
-            File::open(&self.path)?.sync_all()
-        };
-        replace().map_err(cannot_use(&path))
+        spi::write_atomically(&path, text, 0o700).map_err(cannot_use(&path))
     }
 
     pub(super) fn remove_secrets(&self) {
-        for name in [DATA, SCRIPT, SNAPSHOT] {
+        let names = [DATA, SCRIPT, SNAPSHOT];
+        let _ = spi::AtomicFile::remove_unfinished(&self.path, |name| names.contains(&name));
+        for name in names {
             let _ = std::fs::remove_file(self.path.join(name));
         }
     }

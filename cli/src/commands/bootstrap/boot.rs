@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -104,7 +104,9 @@ impl Boot {
 
     /// Removes the files that contain secrets.
     pub(super) fn forget_secrets(&self) {
-        for name in [SECRETS, "init"] {
+        let names = [SECRETS, "init"];
+        let _ = spi::AtomicFile::remove_unfinished(&self.directory, |name| names.contains(&name));
+        for name in names {
             let _ = std::fs::remove_file(self.directory.join(name));
         }
     }
@@ -124,11 +126,11 @@ impl Boot {
         let script = joining.insert_for(&prepared.stand_ins, &prepared.init);
         let (program, argument) = interpreter(&script)?;
         let path = self.directory.join("init");
-        private(&path, script.as_bytes()).map_err(cannot)?;
+        spi::write_atomically(&path, &script, 0o600).map_err(cannot)?;
         let tags = serde_json::to_vec(&prepared.tags).map_err(|error| cannot(error.into()))?;
-        private(&self.directory.join("tags.json"), &tags).map_err(cannot)?;
+        spi::write_atomically(&self.directory.join("tags.json"), tags, 0o600).map_err(cannot)?;
         let secrets = serde_json::to_vec(&prepared.secrets).map_err(|error| cannot(error.into()))?;
-        private(&self.directory.join(SECRETS), &secrets).map_err(cannot)?;
+        spi::write_atomically(&self.directory.join(SECRETS), secrets, 0o600).map_err(cannot)?;
         let log = File::create(self.log()).map_err(cannot)?;
         let status = Command::new("/bin/sh")
             // The lock is the input of this shell, and not that of what the script leaves running. The umask is that of
@@ -159,17 +161,6 @@ impl Boot {
                 self.log().display()
             )))
     }
-}
-
-/// Replaces a file with one that only its owner may read. A crash leaves the old file or the new one.
-fn private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    use std::io::Write;
-    let unfinished = path.with_extension("new");
-    let mut file =
-        OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(unfinished, path)
 }
 
 /// Who runs the script: as its first line says, with at most one argument; a shell without one.

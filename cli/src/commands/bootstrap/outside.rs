@@ -137,12 +137,9 @@ impl LocalFiles {
         let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
         let (context, _) = login::log_in(at, &token, user.as_deref().unwrap_or("bootstrap"), &name).await?;
         let login = Login { cluster: cluster.to_owned(), context: name.clone() };
-        let written = serde_json::to_vec(&login).map_err(std::io::Error::from).and_then(|text| {
-            // Never half of it.
-            let unfinished = self.login.with_extension("new");
-            std::fs::write(&unfinished, text)?;
-            std::fs::rename(unfinished, &self.login)
-        });
+        let written = serde_json::to_vec(&login)
+            .map_err(std::io::Error::from)
+            .and_then(|text| spi::write_atomically(&self.login, text, 0o600));
         written.map_err(|error| {
             Failure::new(format!("cannot write {}", self.login.display())).cause(error.to_string())
         })?;

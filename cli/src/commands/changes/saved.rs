@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use api::{Client, PlanFile, proto as pb};
 use clap::Args;
-use manager::private_file::save;
 
 use super::request::{Consent, apply};
 use super::validation::validated;
@@ -71,7 +70,7 @@ impl Out {
         if self.is_all() {
             return output::raw(&plan);
         }
-        save(out, &plan)
+        spi::write_atomically(out, &plan, 0o600)
             .map_err(|error| Failure::new(format!("cannot write {name}")).cause(error.to_string()))?;
         if !matches!(global.output, Format::Json | Format::Yaml) {
             output::line(&format!("plan saved to {name}; apply it with `infrakit apply --plan {name}`"))?;

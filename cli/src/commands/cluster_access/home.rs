@@ -175,6 +175,6 @@ impl Record {
         create_directory(&directory)?;
         let path = directory.join(RECORD);
         let bytes = serde_json::to_vec_pretty(self).map_err(io::Error::from);
-        bytes.and_then(|it| manager::private_file::save(&path, &it)).map_err(cannot_use(&path))
+        bytes.and_then(|it| spi::write_atomically(&path, it, 0o600)).map_err(cannot_use(&path))
     }
 }

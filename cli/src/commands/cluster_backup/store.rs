@@ -1,12 +1,13 @@
 //! Where backups are stored: a directory, or a bucket. A backup gets its name only when it is complete.
 
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use model::objects::cluster::{BackupLocation, Backups};
+use spi::AtomicFile;
 use tokio::process::Command;
 
 use super::archive::{Chunks, chunks_of};
@@ -14,7 +15,6 @@ use super::names::{self, BackupName};
 use crate::commands::cluster_access::home::cannot_use;
 use crate::report::Failure;
 
-const UNFINISHED: &str = ".partial";
 const MAX_ERROR_BYTES: usize = 500;
 /// The directory may share its disk with etcd, which must never find it full.
 const MIN_FREE_BYTES: u64 = 1 << 30;
@@ -66,32 +66,21 @@ pub(crate) async fn write_file(
     mut chunks: Chunks<'_>,
     min_free_bytes: u64,
 ) -> Result<(), Failure> {
-    let (directory, mut unfinished) = (path.with_file_name(""), path.as_os_str().to_owned());
-    unfinished.push(UNFINISHED);
+    let directory = path.with_file_name("");
     let failed = &cannot_use(&directory);
-    let result = async {
-        let mut file = std::fs::File::options()
-            .create(true)
-            .truncate(true)
-            .write(true)
-            .mode(0o600)
-            .open(&unfinished)
-            .map_err(failed)?;
-        // The service runs as root, and the directory's owner has to restore. A network file system may refuse this.
-        _ = directory.metadata().and_then(|it| fchown(&file, Some(it.uid()), None));
-        while let Some(chunk) = chunks.try_next().await? {
-            if rustix::fs::fstatvfs(&file)
-                .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < min_free_bytes)
-            {
-                let why = format!("less than {} is free there", indicatif::HumanBytes(min_free_bytes));
-                return Err(failed(io::Error::other(why)).remedy("free some space on that disk"));
-            }
-            file.write_all(&chunk).map_err(failed)?;
+    let new = AtomicFile::create(path, 0o600).map_err(failed)?;
+    // The service runs as root, and the directory's owner has to restore. A network file system may refuse this.
+    _ = directory.metadata().and_then(|it| fchown(new.file(), Some(it.uid()), None));
+    while let Some(chunk) = chunks.try_next().await? {
+        if rustix::fs::fstatvfs(new.file())
+            .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < min_free_bytes)
+        {
+            let why = format!("less than {} is free there", indicatif::HumanBytes(min_free_bytes));
+            return Err(failed(io::Error::other(why)).remedy("free some space on that disk"));
         }
-        let renamed = file.sync_all().and_then(|()| std::fs::rename(&unfinished, path));
-        renamed.and_then(|()| std::fs::File::open(&directory)?.sync_all()).map_err(failed)
-    };
-    result.await.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))
+        new.file().write_all(&chunk).map_err(failed)?;
+    }
+    new.commit().map_err(failed)
 }
 
 fn files_in(directory: &Path) -> Result<Vec<String>, Failure> {
@@ -190,9 +179,7 @@ impl Store {
             |name: Option<&str>| name.and_then(BackupName::parse).is_some_and(|it| selects(&it));
         match self {
             Self::Directory(path) => {
-                let mut left =
-                    files_in(path)?.into_iter().filter(|it| is_selected(it.strip_suffix(UNFINISHED)));
-                left.try_for_each(|it| std::fs::remove_file(path.join(it))).map_err(cannot_use(path))
+                AtomicFile::remove_unfinished(path, |name| is_selected(Some(name))).map_err(cannot_use(path))
             }
             #[cfg(feature = "s3")]
             Self::Bucket(bucket, prefix) => bucket

@@ -219,9 +219,7 @@ impl Store {
 
     fn write(&self, id: &InstanceId, kept: &Kept) -> Result<(), Error> {
         let Some(path) = self.path(id) else { return Ok(()) };
-        let fresh = path.with_extension("new");
-        std::fs::write(&fresh, kept.shown.as_json())
-            .and_then(|()| std::fs::rename(&fresh, &path))
+        spi::replace_file(&path, kept.shown.as_json())
             .map_err(|error| Error::internal(format!("{}: {error}", path.display())))
     }
 }

@@ -171,6 +171,8 @@ impl Store {
 
     fn held(&self) -> Result<BTreeSet<String>, Error> {
         let holds = state::open(&self.dir.join("holds"))?;
+        // No holder would ever release such a file.
+        spi::AtomicFile::remove_unfinished(&holds, |_| true).map_err(|error| failed(&holds, error))?;
         state::names(&holds)?.iter().filter_map(|name| state::read(&holds.join(name)).transpose()).collect()
     }
 }
