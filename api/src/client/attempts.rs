@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::error::{Code, Error, is_unauthenticated};
@@ -20,8 +21,10 @@ const GONE: Duration = Duration::from_secs(4);
 const ABSENT: Duration = Duration::from_secs(1);
 
 /// Pauses between rounds: a leadership transfer takes milliseconds, an election longer.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(10))
+    .with_max_delay(Duration::from_millis(100))
+    .without_max_times();
 
 #[derive(Clone)]
 pub(super) struct Manager {
@@ -44,7 +47,7 @@ pub(super) struct Attempts<'a> {
     deadline: Pin<Box<Sleep>>,
     /// Delays the next attempt.
     delay: Option<Pin<Box<Sleep>>>,
-    pause: Duration,
+    pauses: ExponentialBackoff,
     last_error: Error,
     round: Round,
 }
@@ -75,7 +78,7 @@ impl<'a> Attempts<'a> {
             began: Instant::now(),
             deadline: Box::pin(sleep(timeout)),
             delay: None,
-            pause: FIRST_PAUSE,
+            pauses: PAUSES.build(),
             last_error: Error::new(Code::Unavailable, "no manager is responding"),
             round: Round::default(),
         }
@@ -140,8 +143,7 @@ impl<'a> Attempts<'a> {
                 return Err(self.in_vain(limit));
             }
         }
-        self.delay = Some(Box::pin(sleep(self.pause)));
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.delay = self.pauses.next().map(|pause| Box::pin(sleep(pause)));
         Ok(())
     }
 

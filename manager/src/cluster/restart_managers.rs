@@ -9,6 +9,7 @@ use model::command::Machine;
 use model::{InstanceRef, NodeId, State};
 use raft::Replica;
 use rand::RngExt;
+use spi::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -21,8 +22,8 @@ const EVERY: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_secs(20);
 const LAST_PAUSE: Duration = Duration::from_secs(600);
 
-/// When a machine may be started next, and the pause after that.
-type Tried = BTreeMap<NodeId, (Instant, Duration)>;
+/// When a machine may be started next, and the pauses after that.
+type Tried = BTreeMap<NodeId, (Instant, Backoff)>;
 
 /// Restarts the machines of the other managers while there is no leader. Ends with the replica.
 pub(crate) async fn keep(replica: Replica, world: Arc<Plugins>, outages: watch::Receiver<Option<Outage>>) {
@@ -41,11 +42,12 @@ pub(crate) async fn keep(replica: Replica, world: Arc<Plugins>, outages: watch::
             continue;
         }
         for (node, machine) in machines(&state, replica.identity().node) {
-            let (at, pause) = tried.get(&node).copied().unwrap_or((Instant::now(), FIRST_PAUSE));
-            if Instant::now() < at {
+            let (at, backoff) =
+                tried.entry(node).or_insert_with(|| (Instant::now(), Backoff::new(FIRST_PAUSE, LAST_PAUSE)));
+            if Instant::now() < *at {
                 continue;
             }
-            tried.insert(node, (Instant::now() + pause, (pause * 2).min(LAST_PAUSE)));
+            *at = Instant::now() + backoff.next_pause();
             let InstanceRef { plugin, id: instance } = machine;
             match world.start_now(&plugin, &instance).await {
                 Ok(()) => {

@@ -28,6 +28,7 @@ use model::objects::change::ReportedChanges;
 use model::objects::ingress::{Ingress, claim};
 use model::state::ObjectState;
 use model::{InstanceRef, PluginName, State};
+use spi::Backoff;
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -64,8 +65,8 @@ struct LastSync {
     wanted: Wanted,
     status: Status,
     next_at: Instant,
-    /// The last interval, while something is in progress.
-    busy_interval: Option<Duration>,
+    /// The next intervals, while something is in progress.
+    busy_intervals: Option<Backoff>,
 }
 
 impl IngressController {
@@ -289,18 +290,15 @@ impl<W: World> Controller<W> for IngressController {
             Some(last) if Instant::now() < last.next_at => last,
             last => {
                 // Only the periodic check of a converged ingress uses another's description, and none from before its last sync.
-                let is_idle = last.as_ref().is_some_and(|it| it.busy_interval.is_none());
+                let is_idle = last.as_ref().is_some_and(|it| it.busy_intervals.is_none());
                 let newer_than = Instant::now().checked_sub(interval / 5).filter(|_| is_idle);
                 let status = self.sync_all(context, &wanted, newer_than).await?;
-                let before = last.and_then(|it| it.busy_interval);
-                let busy_interval = (status.progress() != Progress::Converged)
-                    .then(|| before.map_or(BUSY_INTERVALS.0, |it| (it * 3 / 2).min(BUSY_INTERVALS.1)));
-                LastSync {
-                    next_at: Instant::now() + busy_interval.unwrap_or(interval).min(interval),
-                    wanted,
-                    status,
-                    busy_interval,
-                }
+                let before = last.and_then(|it| it.busy_intervals);
+                let mut busy_intervals = (status.progress() != Progress::Converged).then(|| {
+                    before.unwrap_or_else(|| Backoff::with_factor(BUSY_INTERVALS.0, BUSY_INTERVALS.1, 1.5))
+                });
+                let pause = busy_intervals.as_mut().map_or(interval, Backoff::next_pause).min(interval);
+                LastSync { next_at: Instant::now() + pause, wanted, status, busy_intervals }
             }
         };
         context.wake_in(sync.next_at.saturating_duration_since(Instant::now()));

@@ -18,6 +18,7 @@ use std::time::Duration;
 use model::observed::{ListingHistory, Trouble};
 use model::{Actor, Change, Command, GroupId, InstanceId, Listing, PluginName, RequestId};
 use raft::Replica;
+use spi::Backoff;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -311,8 +312,8 @@ async fn list_again_and_again<W: World>(
     latest: &watch::Sender<Latest>,
     demand: &Demand,
 ) {
-    let mut pause = MOVING;
-    let mut backoff = MOVING;
+    let mut quiet_rounds = 0u32;
+    let mut backoff = Backoff::new(MOVING, MAX_BACKOFF);
     let mut trouble_since = None;
     let mut listings_seen = ListingHistory::default();
     let mut took_before = Duration::ZERO;
@@ -332,7 +333,7 @@ async fn list_again_and_again<W: World>(
                     &deps.world,
                     &deps.lease,
                 );
-                backoff = MOVING;
+                backoff = Backoff::new(MOVING, MAX_BACKOFF);
                 if trouble_since.take().is_some() {
                     tracing::info!(%plugin, "listing the plugin's instances works again");
                 }
@@ -355,9 +356,7 @@ async fn list_again_and_again<W: World>(
                 // The last listing stays the latest evidence, with its age.
                 latest.send_modify(|latest| latest.trouble = Some(Trouble { since, message, is_throttled }));
                 if reached_plugin {
-                    let delay = backoff.max(retry_after.unwrap_or_default());
-                    backoff = (backoff * 2).min(MAX_BACKOFF);
-                    Instant::now() + delay
+                    Instant::now() + backoff.next_pause().max(retry_after.unwrap_or_default())
                 } else {
                     began
                 }
@@ -392,7 +391,8 @@ async fn list_again_and_again<W: World>(
         let moving = moves();
         let in_motion = demand.moved.swap(false, Ordering::Relaxed) || moving;
         let broken = trouble_since.is_some();
-        pause = if in_motion || broken { MOVING } else { (pause * 2).min(RESTING) };
+        quiet_rounds = if in_motion || broken { 0 } else { quiet_rounds + 1 };
+        let pause = Backoff::new(MOVING, RESTING).after(quiet_rounds + 1);
         let why = tokio::select! {
             biased;
             () = tokio::time::sleep(pause) => "the polling interval elapsed",

@@ -90,10 +90,9 @@ impl Plugins {
         until: Option<Instant>,
     ) -> Result<Creation, Error> {
         let plugin = instances.client.instances(work.known.template.instance.plugin.subtype());
-        let mut interval = FIRST_POLL_INTERVAL;
+        let mut backoff = spi::Backoff::new(FIRST_POLL_INTERVAL, MAX_POLL_INTERVAL);
         loop {
-            tokio::time::sleep(interval).await;
-            interval = (interval * 2).min(MAX_POLL_INTERVAL);
+            tokio::time::sleep(backoff.next_pause()).await;
             let _turn = instances.polls.acquire().await;
             let call = self.call(work, instances).await;
             // The provider has accepted the instance, so no error means that nothing was created.

@@ -6,7 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use spi::{Class, Error, Shortage};
+use spi::{Backoff, Class, Error, Shortage};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -36,7 +36,8 @@ struct Pace {
     rate: f64,
     next_call: Instant,
     slowed_at: Instant,
-    pause: Duration,
+    /// How often the pause has doubled since a call last succeeded.
+    doublings: u32,
 }
 
 /// The permission to make one call. Report its result, unless that says nothing about the rate.
@@ -113,22 +114,23 @@ impl Permit<'_> {
     /// The provider accepted the call.
     pub fn accepted(self) {
         if let Some(pace) = self.limiter.pace().as_mut().filter(|it| self.granted_at > it.slowed_at) {
-            (pace.rate, pace.pause) = ((pace.rate * FASTER).min(1e6), FIRST_PAUSE);
+            pace.rate = (pace.rate * FASTER).min(1e6);
+            pace.doublings = 0;
         }
     }
 
     /// The provider throttled the call, and may have named a delay.
     pub fn throttled(self, retry_after: Option<Duration>) {
         let (mut pace, now) = (self.limiter.pace(), Instant::now());
-        let first =
-            Pace { rate: self.limiter.documented_rate, next_call: now, slowed_at: now, pause: FIRST_PAUSE };
+        let first = Pace { rate: self.limiter.documented_rate, next_call: now, slowed_at: now, doublings: 0 };
         let pace = pace.get_or_insert(first);
         // The calls of one burst slow it down once.
         if self.granted_at > pace.slowed_at {
             (pace.rate, pace.slowed_at) = ((pace.rate * SLOWER).max(MIN_RATE), now);
-            pace.pause = (pace.pause * 2).min(MAX_PAUSE);
+            pace.doublings += 1;
         }
-        let delay = retry_after.unwrap_or_default().min(Duration::from_secs(600)).max(pace.pause);
+        let pause = Backoff::new(FIRST_PAUSE, MAX_PAUSE).after(pace.doublings + 1);
+        let delay = retry_after.unwrap_or_default().min(Duration::from_secs(600)).max(pause);
         pace.next_call = pace.next_call.max(now + delay);
     }
 }

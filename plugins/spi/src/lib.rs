@@ -89,6 +89,7 @@
 
 mod allocation;
 mod arrival;
+mod backoff;
 pub mod boot;
 mod bounds;
 mod call;
@@ -128,6 +129,7 @@ pub mod volumes;
 mod wire;
 pub mod workloads;
 
+pub use backoff::Backoff;
 pub use bounds::{LONGEST_ID, LONGEST_TEXT};
 pub use call::{Call, Epoch, since_boot};
 pub use client::Client;

@@ -23,7 +23,7 @@ impl Members {
     /// since its last start.
     pub(crate) async fn announce(&self, me: &Manager) {
         let mut states = self.replica.watch_declared();
-        let mut pause = EVERY;
+        let mut backoff = spi::Backoff::new(EVERY, ANNOUNCED_AGAIN);
         loop {
             let state = states.borrow_and_update().state.clone();
             if state.removed.contains_key(&self.me()) {
@@ -57,8 +57,7 @@ impl Members {
                             "this manager is not announced to the cluster yet; retrying"
                         ),
                     }
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(ANNOUNCED_AGAIN);
+                    tokio::time::sleep(backoff.next_pause()).await;
                 }
                 // It is not caught up yet.
                 None => {

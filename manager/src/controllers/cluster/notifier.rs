@@ -21,8 +21,8 @@ const RECORD_PREFIX: &str = "alert/";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Further problems are reported when earlier ones have ended.
 const MAX_ALERTS: usize = 200;
-/// The delay doubles with each failure, up to 32 s.
-const MAX_DOUBLINGS: usize = 5;
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(32);
 
 /// By their subjects.
 type Alerts = BTreeMap<String, Alert>;
@@ -34,7 +34,7 @@ pub(super) struct Notifier {
     differs_since: BTreeMap<String, Timestamp>,
     /// Its result is the subject that was delivered.
     delivery: Option<Background<Result<String, String>>>,
-    failures: usize,
+    failures: u32,
     error: Option<String>,
     not_before: Timestamp,
 }
@@ -128,8 +128,9 @@ impl Notifier {
         let Some(result) = self.delivery.as_mut().and_then(Background::take) else { return };
         (self.delivery, self.error) = (None, result.clone().err());
         let Ok(subject) = result else {
-            self.not_before = now + Millis::seconds(1 << self.failures.min(MAX_DOUBLINGS));
             self.failures += 1;
+            let pause = spi::Backoff::new(FIRST_PAUSE, MAX_PAUSE).after(self.failures);
+            self.not_before = now + Millis::seconds(pause.as_secs());
             return;
         };
         self.failures = 0;
@@ -146,7 +147,7 @@ impl Notifier {
             return;
         }
         // One notification that the receiver refuses must not block the others.
-        let (subject, alert) = waiting.swap_remove(self.failures % waiting.len());
+        let (subject, alert) = waiting.swap_remove(self.failures as usize % waiting.len());
         let body = alert.notification(&context.key().name, &subject, self.webhook.is_slack).to_string();
         let url = self.webhook.url.clone();
         self.delivery = Some(context.spawn(|world, lease| async move {

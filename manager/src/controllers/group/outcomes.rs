@@ -355,7 +355,7 @@ impl<W: World> Reconciler<W> {
         }
         let failures = self.late_failures.entry(slot.clone()).or_default();
         *failures += 1;
-        Millis(CRASH_BACKOFF.0 << (*failures - 1).min(16)).min(group.spec.healing.boots_within())
+        doubled(CRASH_BACKOFF, group.spec.healing.boots_within(), *failures)
     }
 
     /// Notes that its end was tried without success.
@@ -548,6 +548,10 @@ impl<W: World> Reconciler<W> {
 /// Doubles with every failure, with a jitter of a fifth, so that many slots are not attempted again at
 /// the same moment.
 fn pause_after(failures: u32) -> Millis {
-    let doubled = FIRST_PAUSE.0.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(LAST_PAUSE.0);
-    Millis(doubled * raft::between(80, 120) / 100)
+    Millis(doubled(FIRST_PAUSE, LAST_PAUSE, failures).0 * raft::between(80, 120) / 100)
+}
+
+fn doubled(first: Millis, max: Millis, failures: u32) -> Millis {
+    let backoff = spi::Backoff::new(Duration::from_millis(first.0), Duration::from_millis(max.0));
+    Millis(backoff.after(failures).as_millis() as u64)
 }

@@ -128,7 +128,7 @@ async fn deliver(to: String, mut events: mpsc::Receiver<Value>, progress: Shared
     let headers = [("content-type".to_owned(), "application/json".to_owned())];
     while let Some(event) = events.recv().await {
         let body = event.to_string().into_bytes();
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = spi::Backoff::new(FIRST_PAUSE, LAST_PAUSE);
         loop {
             let answer =
                 http::send("POST", &to, &headers, body.clone(), http::Trust::System, 0, LONGEST).await;
@@ -151,8 +151,7 @@ async fn deliver(to: String, mut events: mpsc::Receiver<Value>, progress: Shared
             };
             tracing::debug!(to, trouble, "sending an event failed; retrying");
             lock(&progress).trouble = Some(trouble);
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LAST_PAUSE);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 }

@@ -121,14 +121,14 @@ pub(crate) async fn has_stopped(docker: &Docker, id: &str) -> Result<bool, Error
 
 /// Waits for the end of Init, as long as there is time.
 pub(crate) async fn wait(docker: &Docker, id: &str, until: Instant) -> Result<Boot, Error> {
-    let mut pause = Duration::from_millis(20);
+    let mut backoff = spi::Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
     loop {
+        let pause = backoff.next_pause();
         let boot = look(docker, id).await?;
         if !matches!(boot, Boot::Runs { .. }) || Instant::now() + pause > until {
             return Ok(boot);
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(500));
     }
 }
 

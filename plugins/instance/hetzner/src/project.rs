@@ -63,19 +63,19 @@ pub(crate) fn progress(actions: &[Value]) -> Progress {
 }
 
 /// Pauses that double, for as long as the current call has time.
-pub(crate) struct Backoff(Duration);
+pub(crate) struct Backoff(spi::Backoff);
 
 impl Backoff {
     pub(crate) fn new() -> Self {
-        Self(FIRST_PAUSE)
+        Self(spi::Backoff::new(FIRST_PAUSE, Duration::MAX))
     }
 
     /// Returns whether there is time for another request.
     pub(crate) async fn pause(&mut self) -> bool {
-        let has_time = Instant::now() + self.0 + REQUEST_TIME <= cloud::current_deadline();
+        let pause = self.0.next_pause();
+        let has_time = Instant::now() + pause + REQUEST_TIME <= cloud::current_deadline();
         if has_time {
-            sleep(self.0).await;
-            self.0 *= 2;
+            sleep(pause).await;
         }
         has_time
     }

@@ -181,14 +181,13 @@ impl Vcenter {
     /// Begins a task, and waits for its end while the call or step has time.
     pub(crate) async fn run(&self, method: &str, this: &Xml, arguments: Vec<Xml>) -> Result<Progress, Error> {
         let task = self.call(method, this, arguments).await?.text;
-        let mut pause = FIRST_POLL_INTERVAL;
+        let mut backoff = spi::Backoff::new(FIRST_POLL_INTERVAL, MAX_POLL_INTERVAL);
         while Instant::now() + READ_TIME < cloud::current_deadline() {
             match self.progress(&task).await.map_err(Error::unsure)? {
                 Progress::Done => return Ok(Progress::Done),
                 Progress::Failed(error) => return Err(error),
-                Progress::Pending => sleep(pause).await,
+                Progress::Pending => sleep(backoff.next_pause()).await,
             }
-            pause = (pause * 2).min(MAX_POLL_INTERVAL);
         }
         Ok(Progress::Pending)
     }

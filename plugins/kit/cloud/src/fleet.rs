@@ -27,23 +27,23 @@ const ROUND_TIME: Duration = Duration::from_secs(3);
 const MAX_SINGLE_CHECKS: usize = 10;
 
 /// Pauses that grow while a change takes long.
-pub(crate) struct Polling(Duration);
+pub(crate) struct Polling(spi::Backoff);
 
 impl Polling {
     pub(crate) fn new() -> Self {
-        Self(FIRST_POLL)
+        Self(spi::Backoff::new(FIRST_POLL, MAX_POLL))
     }
 
     pub(crate) fn next_pause(&mut self) -> Duration {
-        let longer = (self.0 * 2).min(MAX_POLL);
-        std::mem::replace(&mut self.0, longer)
+        self.0.next_pause()
     }
 
     /// Pauses, unless the call would then be out of time. Returns whether it did.
     pub(crate) async fn pause_in_call(&mut self) -> bool {
-        let has_time = Instant::now() + self.0 + ROUND_TIME <= deadline::current();
+        let pause = self.next_pause();
+        let has_time = Instant::now() + pause + ROUND_TIME <= deadline::current();
         if has_time {
-            sleep(self.next_pause()).await;
+            sleep(pause).await;
         }
         has_time
     }

@@ -35,7 +35,7 @@ pub(crate) async fn follow_interruptions(plugin: Weak<Ec2>) {
                         tracing::warn!(%error, "cannot read the interruption queue; retrying");
                     }
                     failures += 1;
-                    pause = MAX_BACKOFF.min(Duration::from_secs(1 << failures.min(5)));
+                    pause = spi::Backoff::new(Duration::from_secs(2), MAX_BACKOFF).after(failures);
                 }
             }
         }
