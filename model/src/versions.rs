@@ -70,6 +70,7 @@ pub static VERSIONS: LazyLock<Versions> = LazyLock::new(|| {
 });
 
 /// The numbers of a version such as `v1.36.4`, which compare like the version. Empty if the text is no such version.
+/// Unlike `semver`, it also takes a minor version such as `1.36`, and the symbol versions of glibc.
 pub fn numbers(version: &str) -> Vec<u32> {
     let parts = version.strip_prefix('v').unwrap_or(version).split('.');
     parts.map(str::parse).collect::<Result<_, _>>().unwrap_or_default()

@@ -245,7 +245,7 @@ fn match_file(file: &mut ClusterFile, state: &State, assets: &[Asset]) -> Result
     }
     if let Orchestrator::Kubernetes { version, .. } = &file.cluster.orchestrator {
         let known = versions_of(state, &file.control_plane());
-        let minor = |it: &str| it.split('.').nth(1).map(str::to_owned);
+        let minor = |it: &str| model::versions::numbers(it).get(1).copied();
         if known.iter().all(|it| minor(it) != minor(version)) {
             let failure = file.invalid(format!(
                 "Kubernetes.Version: the backup is of {}, but the file has a different minor version",

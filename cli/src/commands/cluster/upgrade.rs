@@ -7,6 +7,7 @@ use api::{Client, proto as pb};
 use clap::Args;
 use data_encoding::HEXLOWER;
 use kit::boot::WRITE_FILE;
+use semver::Version;
 use sha2::{Digest, Sha256};
 use spi::boot::Architecture;
 
@@ -61,7 +62,7 @@ async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
     let applied = stored(&client, name).await?.0;
     super::program::check_upgrade(&file, &applied, &client).await?;
     let mut needs_backup = backups::can_be_taken(&applied.cluster, &client).await? && !args.no_backup;
-    check_no_downgrade(&settled_managers(&client, &file).await?)?;
+    check_no_downgrade(&settled_managers(&client, &file).await?, VERSION)?;
     confirm(
         args.yes,
         &format!("This restarts the managers of cluster `{name}` one at a time, with InfraKit {VERSION}"),
@@ -134,12 +135,13 @@ async fn call(file: &ClusterFile, remote: &Remote, function: &str) -> Result<Str
     remote.run(&repair::script(file, &commands)).await
 }
 
-fn check_no_downgrade(managers: &[pb::Node]) -> Result<(), Failure> {
-    let numbers = |version: &str| {
-        Vec::from_iter(version.split(['.', '-', '+']).take(3).map(|it| it.parse::<u32>().ok()))
-    };
-    managers.iter().find(|it| numbers(&it.version) > numbers(VERSION)).map_or(Ok(()), |it| {
-        Err(Failure::new(format!("manager `{}` runs {}, and this program is {VERSION}", it.name, it.version))
+fn check_no_downgrade(managers: &[pb::Node], program: &str) -> Result<(), Failure> {
+    let own = Version::parse(program).expect("Cargo has checked the version");
+    // A manager that has not announced itself yet has no version.
+    let is_newer =
+        |it: &&pb::Node| Version::parse(&it.version).is_ok_and(|it| it.cmp_precedence(&own).is_gt());
+    managers.iter().find(is_newer).map_or(Ok(()), |it| {
+        Err(Failure::new(format!("manager `{}` runs {}, and this program is {program}", it.name, it.version))
             .remedy("managers cannot be downgraded; run the command with the manager's release or a later one; nothing was changed")
             .exit(report::REFUSED))
     })
@@ -175,13 +177,19 @@ mod tests {
 
     #[test]
     fn an_older_program_is_refused() {
-        for (version, is_allowed) in
-            [("0.4.0", true), (VERSION, true), ("0.100.0", false), ("99.0.0-rc.1", false)]
-        {
-            assert_eq!(
-                check_no_downgrade(&[pb::Node { version: version.into(), ..Default::default() }]).is_ok(),
-                is_allowed
-            );
+        for (manager, program, is_allowed) in [
+            ("0.4.0", VERSION, true),
+            (VERSION, VERSION, true),
+            ("", VERSION, true),
+            ("0.100.0", "0.6.0", false),
+            ("0.7.0-rc.1", "0.6.0", false),
+            ("0.6.0-rc.1", "0.6.0", true),
+            ("0.6.0", "0.6.0-rc.1", false),
+            ("0.6.0-rc.10", "0.6.0-rc.9", false),
+            ("0.6.0+b", "0.6.0+a", true),
+        ] {
+            let managers = [pb::Node { version: manager.into(), ..Default::default() }];
+            assert_eq!(check_no_downgrade(&managers, program).is_ok(), is_allowed, "{manager} to {program}");
         }
     }
 }

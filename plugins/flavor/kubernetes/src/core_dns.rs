@@ -4,11 +4,12 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
+use semver::Version;
 use serde_json::json;
 
 use crate::api::{ApiServer, SYSTEM, timed};
 use crate::machine::CONTROL_PLANE_LABEL;
-use crate::version::Version;
+use crate::version::release;
 
 const NAME: &str = "coredns";
 /// On a control-plane Node: the tag that its kubeadm chooses, which respects `dns.imageTag`.
@@ -21,14 +22,13 @@ pub(crate) fn announcement() -> String {
 }
 
 /// An image with a digest, or with a newer or unusual tag, is its owner's choice.
-fn upgraded(image: &str, wanted: Version) -> Option<String> {
+fn upgraded(image: &str, wanted: &Version) -> Option<String> {
     let (repository, tag) = image.rsplit_once(':')?;
-    (plain(tag)? < wanted).then(|| format!("{repository}:{wanted}"))
+    (plain(tag)? < *wanted).then(|| format!("{repository}:v{wanted}"))
 }
 
 fn plain(tag: &str) -> Option<Version> {
-    let (minor, patch) = tag.strip_prefix("v1.")?.split_once('.')?;
-    Some(Version { minor: minor.parse().ok()?, patch: patch.parse().ok()? })
+    release(tag.strip_prefix('v')?).filter(|it| it.major == 1)
 }
 
 impl ApiServer {
@@ -42,7 +42,7 @@ impl ApiServer {
             .await?
             .filter(|it| !it.labels().contains_key(crate::add_ons::manifest::LABEL))
             .and_then(|it| it.spec?.template.spec?.containers.into_iter().find(|it| it.name == NAME)?.image);
-        let Some(image) = image.and_then(|it| upgraded(&it, wanted)) else { return Ok(()) };
+        let Some(image) = image.and_then(|it| upgraded(&it, &wanted)) else { return Ok(()) };
         let patch = json!({"spec": {
             // The old pods keep serving if the new release refuses the Corefile.
             "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn only_an_older_plain_tag_is_raised() {
-        let wanted = plain("v1.12.1").unwrap();
+        let wanted = &plain("v1.12.1").unwrap();
         assert_eq!(upgraded("mirror:5000/coredns:v1.9.3", wanted).unwrap(), "mirror:5000/coredns:v1.12.1");
         for tag in [":v1.12.1", ":v1.13.0", ":v1.9.3-own", ":v1.9.3@sha256:12", ":1.9.3", ""] {
             assert_eq!(upgraded(&format!("mirror:5000/coredns{tag}"), wanted), None, "{tag}");

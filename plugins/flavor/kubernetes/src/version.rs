@@ -15,13 +15,17 @@ pub(crate) struct Version {
     pub(crate) patch: u32,
 }
 
+/// A release such as `2.3.4`: no release candidate, and no vendor's build.
+pub(crate) fn release(text: &str) -> Option<semver::Version> {
+    semver::Version::parse(text).ok().filter(|it| it.pre.is_empty() && it.build.is_empty())
+}
+
 impl FromStr for Version {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let numbers =
-            text.strip_prefix('v').unwrap_or(text).strip_prefix("1.").and_then(|it| it.split_once('.'));
-        match numbers.map(|(minor, patch)| (minor.parse::<u16>(), patch.parse::<u16>())) {
+        let release = release(text.strip_prefix('v').unwrap_or(text)).filter(|it| it.major == 1);
+        match release.map(|it| (u16::try_from(it.minor), u16::try_from(it.patch))) {
             Some((Ok(minor), Ok(patch))) if u32::from(minor) >= MIN_MINOR => {
                 Ok(Self { minor: minor.into(), patch: patch.into() })
             }

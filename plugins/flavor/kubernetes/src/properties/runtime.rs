@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::Problem;
 use model::problem::excerpt;
-use model::versions::{VERSIONS, numbers};
+use model::versions::VERSIONS;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::Architecture;
@@ -70,8 +70,7 @@ impl Runtime {
         let mut add = |field: &str, what: &str, remedy: &str| {
             problems.push(problem(format!("Install.Runtime.{field}"), what, remedy));
         };
-        let is_release =
-            |it: &str| numbers(it).len() == 3 && it.bytes().all(|it| it == b'.' || it.is_ascii_digit());
+        let is_release = |it: &str| crate::version::release(it).is_some();
         let releases = [("Containerd", &self.containerd), ("Runc", &self.runc)];
         for (field, _) in releases.iter().filter(|(_, it)| !is_release(it)) {
             add(field, "this is not a release", "write three numbers, such as 2.3.4");
