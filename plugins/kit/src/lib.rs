@@ -13,7 +13,6 @@ pub mod instance_log;
 pub mod listing;
 pub mod logging;
 pub mod memo;
-pub mod merge_patch;
 pub mod operations;
 pub mod process;
 pub mod rate_limit;

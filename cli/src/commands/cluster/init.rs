@@ -201,7 +201,9 @@ fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> Stri
             "sakuracloud" => json!({"Core": 2, "Memory": 4}),
             _ => Value::Null,
         };
-        properties = larger.as_object().into_iter().fold(properties, kit::merge_patch::merged);
+        if larger.is_object() {
+            json_patch::merge(&mut properties, &larger);
+        }
         let options = if options.is_empty() {
             String::new()
         } else {

@@ -118,9 +118,7 @@ impl Kubeconfigs {
         let mut put = |list: &str, key: &str, fields: Value| {
             match config[list].as_array_mut().into_iter().flatten().find(|it| it["name"] == name.as_str()) {
                 // The user may have added fields, such as `proxy-url`.
-                Some(old) => {
-                    old[key] = fields.as_object().into_iter().fold(old[key].take(), kit::merge_patch::merged)
-                }
+                Some(old) => json_patch::merge(&mut old[key], &fields),
                 None => retain(config, list, |_| true, Some(json!({"name": name, key: fields}))),
             }
         };

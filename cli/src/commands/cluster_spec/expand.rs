@@ -5,7 +5,6 @@
 use std::net::IpAddr;
 
 use blueprint::{CLUSTER_TAG, ImageSource, Machines, NodePool, Orchestrator, group_name};
-use kit::merge_patch::merged;
 use model::Problem;
 use model::draft::{self, Shape, Yaml};
 use model::objects::cluster::PoolSize;
@@ -36,8 +35,10 @@ pub(crate) struct Expansion {
     pub(crate) warnings: Vec<String>,
 }
 
-fn patched<const N: usize>(base: Value, patches: [&Value; N]) -> Value {
-    patches.into_iter().filter_map(Value::as_object).fold(base, merged)
+/// A patch that is no map, such as an absent override, changes nothing.
+fn patched<const N: usize>(mut base: Value, patches: [&Value; N]) -> Value {
+    patches.into_iter().filter(|it| it.is_object()).for_each(|patch| json_patch::merge(&mut base, patch));
+    base
 }
 
 /// The same for a plugin's properties, whose names the plugin matches in any case.

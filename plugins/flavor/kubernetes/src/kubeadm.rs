@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use kit::merge_patch::merged;
 use serde_json::{Map, Value, json};
 
 use crate::properties::{Properties, Role};
@@ -20,6 +19,11 @@ pub(crate) struct Registration<'a> {
     pub(crate) address: Option<String>,
     /// The plugin's own labels.
     pub(crate) labels: Vec<(&'static str, String)>,
+}
+
+fn merged(mut base: Value, patch: &Map<String, Value>) -> Value {
+    json_patch::merge(&mut base, &patch.clone().into());
+    base
 }
 
 fn cluster_configuration(properties: &Properties) -> Value {

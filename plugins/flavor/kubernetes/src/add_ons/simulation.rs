@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::sync::Mutex;
 
-use kit::merge_patch::merged;
 use kube::client::Body;
 use model::failpoints::leave_out;
 use rand::rngs::StdRng;
@@ -71,7 +70,7 @@ impl Server {
                 let status = json!({"conditions": [{"type": "Established", "status": "True"}]});
                 let new = json!({"metadata": {"uid": name, "namespace": "default"}, "status": status});
                 let stored = self.objects.entry(name.to_owned()).or_insert(new);
-                *stored = merged(stored.take(), body.as_object()?);
+                json_patch::merge(stored, &body.as_object()?.clone().into());
                 Some(stored.clone())
             }
         }

@@ -90,7 +90,8 @@ impl FakeApi {
             return (201, json!({"status": "Success"}));
         }
         if head.method == http::Method::PATCH {
-            *object = kit::merge_patch::merged(object.clone(), body.as_object().unwrap());
+            assert!(body.is_object(), "a merge patch is a map");
+            json_patch::merge(object, &body);
         }
         let object = object.clone();
         if head.method == http::Method::DELETE {

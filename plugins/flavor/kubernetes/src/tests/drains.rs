@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Node;
-use kit::merge_patch::merged;
 use tokio::time::Instant;
 
 use super::api_server::FakeApi;
@@ -100,7 +99,9 @@ async fn only_the_exclusion_of_the_drain_that_ends_is_undone() {
         (in_maintenance, leave_maintenance, false),
         (users_label, leave_maintenance, true),
     ] {
-        let api = FakeApi::with(&[merged(ready("a"), json!({"metadata": metadata}).as_object().unwrap())]);
+        let mut node = ready("a");
+        json_patch::merge(&mut node, &json!({"metadata": metadata}));
+        let api = FakeApi::with(&[node]);
         exclude(&api.server(), &node_a(&api).await, Timestamp::now()).await.unwrap();
         api.server().patch_node("a", undo(&node_a(&api).await)).await.unwrap();
         assert_eq!(is_excluded(&node_a(&api).await), stays_excluded, "{metadata}");

@@ -1,6 +1,5 @@
 use std::collections::BTreeMap;
 
-use kit::merge_patch::merged;
 use spi::volumes::{VolumeQuery, VolumeReport};
 
 use super::api_server::FakeApi;
@@ -11,8 +10,9 @@ use crate::volumes::{Storage, node_names};
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const CACHE: &str = "infrakit.io/cache";
 
-fn changed(object: Value, changes: Value) -> Value {
-    merged(object, changes.as_object().unwrap())
+fn changed(mut object: Value, changes: Value) -> Value {
+    json_patch::merge(&mut object, &changes);
+    object
 }
 
 /// A Node that is down, and alone in its zone.
