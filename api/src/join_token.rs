@@ -88,7 +88,9 @@ impl TokenFrom {
 
 /// Reads the beginning of a file. A token has about 100 bytes, so what is cut is refused as invalid.
 fn read_text(file: impl Read) -> std::io::Result<String> {
-    std::io::read_to_string(file.take(64 << 10))
+    let mut bytes = Vec::new();
+    file.take(64 << 10).read_to_end(&mut bytes)?;
+    model::draft::decode_text(&bytes).map(Into::into).map_err(|it| std::io::Error::other(it.to_string()))
 }
 
 /// The id of the token with this secret: its SHA-256.
@@ -143,6 +145,17 @@ impl FromStr for JoinToken {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_file_may_come_from_windows() {
+        let token = JoinToken::draw(Fingerprint([7; 32]));
+        let text = format!("\u{feff}{}\r\n", token.expose());
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
+            std::fs::write(&file, bytes).expect("it is written");
+            assert_eq!(TokenFrom::File(file.path().into()).read(), Ok(Some(token.clone())));
+        }
+    }
 
     #[test]
     fn a_token_comes_back_as_it_was_shown_and_shows_itself_nowhere_else() {

@@ -70,7 +70,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::contexts;
 use crate::following;
 use crate::global::{Global, LogFormat, PluginsFlag};
-use crate::input::read_file;
+use crate::input::read_text;
 use crate::output;
 use crate::report::{self, Failure};
 use crate::token_login;
@@ -326,7 +326,7 @@ pub(crate) async fn plugin_of_kind(
 /// The unlock key of a data directory: from this file, or from the environment.
 pub(crate) fn unlock_key(file: Option<&Path>) -> Result<Option<Secret>, Failure> {
     match file {
-        Some(file) => read_file(file).map(|(_, bytes)| Some(Secret::new(bytes))),
+        Some(file) => read_text(file).map(|text| Some(Secret::new(text.into_bytes()))),
         None => {
             let said = std::env::var("INFRAKIT_UNLOCK_KEY").ok().filter(|it| !it.is_empty());
             Ok(said.map(|text| Secret::new(text.into_bytes())))

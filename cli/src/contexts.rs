@@ -107,12 +107,12 @@ fn failed(path: &Path, why: &dyn std::fmt::Display) -> Failure {
 pub(crate) fn load(name: &str) -> Result<Option<Context>, Failure> {
     // Without a home directory there are none.
     let Ok(path) = path(name) else { return Ok(None) };
-    let text = match std::fs::read(&path) {
+    let text = match spi::read_text(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(&path, &error)),
     };
-    serde_json::from_slice(&text).map(Some).map_err(|error| failed(&path, &error))
+    serde_json::from_str(&text).map(Some).map_err(|error| failed(&path, &error))
 }
 
 fn selection_file() -> Result<PathBuf, Failure> {
@@ -122,7 +122,7 @@ fn selection_file() -> Result<PathBuf, Failure> {
 /// The name that `context use` has saved. It outlives its context, so that commands fail instead of reaching another cluster.
 pub(crate) fn selected() -> Result<Option<String>, Failure> {
     let Ok(path) = selection_file() else { return Ok(None) };
-    match std::fs::read_to_string(&path) {
+    match spi::read_text(&path) {
         Ok(text) => Ok(Some(text.trim().to_owned()).filter(|it| !it.is_empty() && it != DEFAULT)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(failed(&path, &error)),

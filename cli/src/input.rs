@@ -10,6 +10,17 @@ pub(crate) fn read_file(path: &Path) -> Result<(String, Vec<u8>), Failure> {
     read_file_within(path, model::draft::LARGEST_FILE)
 }
 
+/// The text of a file, or of the standard input for `-`.
+pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
+    let (name, bytes) = read_file(path)?;
+    decode(name, &bytes)
+}
+
+pub(crate) fn decode(file: String, bytes: &[u8]) -> Result<String, Failure> {
+    let text = model::draft::decode_text(bytes).map_err(|it| model::Problems { file, list: vec![it] })?;
+    Ok(text.into_owned())
+}
+
 /// Stops reading at `limit`, and refuses a larger file. A template that was cut off could still render.
 pub(crate) fn read_file_within(path: &Path, limit: usize) -> Result<(String, Vec<u8>), Failure> {
     let path = &*crate::file_url::to_path(path)?;

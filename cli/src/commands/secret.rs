@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{client, confirm, interrupted, request_id};
 use crate::global::Global;
-use crate::input::read_file;
+use crate::input::read_text;
 use crate::output::{self, rfc3339};
 use crate::report::{self, Failure};
 
@@ -82,8 +82,7 @@ async fn read_value(file: &Path, name: &str) -> Result<Vec<u8>, Failure> {
     if file.as_os_str() == "-" && std::io::stdin().is_terminal() {
         return typed(format!("Value of secret `{name}`: ")).await;
     }
-    let (_, value) = read_file(file)?;
-    Ok(without_line_ending(value))
+    Ok(without_line_ending(read_text(file)?.into_bytes()))
 }
 
 /// A terminal drops what a line has beyond so many bytes, its ending included (termios(3)).
@@ -148,6 +147,16 @@ pub(super) fn without_line_ending(mut value: Vec<u8>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_byte_order_mark_is_no_part_of_a_secret() {
+        let text = "\u{feff}pässword\r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.as_bytes().to_vec()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read_value(file.path(), "s").await.ok(), Some("pässword".into()));
+        }
+    }
 
     #[test]
     fn a_secret_loses_one_line_ending() {

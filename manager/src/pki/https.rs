@@ -59,9 +59,14 @@ impl CertificateFiles {
             )
         };
         let unreadable = |path: &PathBuf, error| failed(format!("cannot read {}", path.display()), error);
-        let chain = CertificateDer::pem_file_iter(&self.chain).and_then(Iterator::collect);
+        let text = |path: &PathBuf| {
+            let bytes = std::fs::read(path).map_err(|error| unreadable(path, error.to_string()))?;
+            Ok::<_, Error>(model::draft::decode_text_lossy(&bytes).into_owned())
+        };
+        let chain =
+            CertificateDer::pem_slice_iter(text(&self.chain)?.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(|error| unreadable(&self.chain, error.to_string()))?;
-        let key = PrivateKeyDer::from_pem_file(&self.key)
+        let key = PrivateKeyDer::from_pem_slice(text(&self.key)?.as_bytes())
             .map_err(|error| unreadable(&self.key, error.to_string()))?;
         CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).map(Arc::new).map_err(
             |error| {

@@ -121,7 +121,7 @@ fn read(path: &Path) -> io::Result<Stored> {
         Ok(bytes) if bytes.len() > MAX_FILE_BYTES => {
             return Err(what(io::ErrorKind::InvalidData, "the file is too large to be a key".into()));
         }
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Ok(bytes) => model::draft::decode_text_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Stored::Nothing),
         Err(error) => return Err(what(error.kind(), error.to_string())),
     };
@@ -153,6 +153,15 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_key_file_may_come_from_windows() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let text = format!("\u{feff}{}\r\n", "07".repeat(32));
+        let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        spi::write_atomically(&dir.path().join(FILE), bytes, 0o600).expect("it is written");
+        assert_eq!(key(dir.path(), false, None).expect("a key").expose(), &[7; 32]);
+    }
 
     #[test]
     fn a_key_is_drawn_once_and_kept_to_one_user() {

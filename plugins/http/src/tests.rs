@@ -85,7 +85,8 @@ async fn https_is_tunnelled_and_verified_against_the_ca_file_on_one_pooled_conne
     let (untrusted, _) = tokio::join!(get(&client, "https://api.invalid/", 9), tunnel());
     assert!(matches!(&untrusted, Err(Error::NotSent(why)) if why.contains("certificate")), "{untrusted:?}");
 
-    config.tls.ca_file = Some(ca_file.path().to_owned());
+    config.tls.ca_file =
+        Some(crate::PemFile { path: ca_file.path().to_owned(), decode: String::from_utf8_lossy });
     let client = Client::new(&config).expect("a client");
     let requests = async {
         for _ in 0..2 {

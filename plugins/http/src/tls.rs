@@ -1,6 +1,7 @@
 //! Which servers a client trusts, and how it identifies itself.
 
-use std::path::{Path, PathBuf};
+use std::borrow::Cow;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use hyper_rustls::ConfigBuilderExt;
@@ -16,11 +17,20 @@ use rustls::{ClientConfig, RootCertStore};
 pub struct Tls {
     /// A PEM file with the certificate authorities to trust instead. A server whose own certificate is in the file
     /// is trusted under any name.
-    pub ca_file: Option<PathBuf>,
+    pub ca_file: Option<PemFile>,
     /// Accept any server certificate.
     pub insecure: bool,
     /// The PEM files of the client's certificate and of its key.
-    pub identity: Option<(PathBuf, PathBuf)>,
+    pub identity: Option<(PemFile, PemFile)>,
+}
+
+/// A PEM file, which is read when a client is created.
+#[derive(Debug, Clone)]
+pub struct PemFile {
+    /// Where it is.
+    pub path: PathBuf,
+    /// Turns its bytes into text. This crate may not import the model, which has that function.
+    pub decode: fn(&[u8]) -> Cow<'_, str>,
 }
 
 /// A file of [`Tls`].
@@ -44,17 +54,24 @@ pub struct TlsError {
 }
 
 impl TlsFile {
-    fn error(self, path: &Path, cause: impl std::fmt::Display) -> TlsError {
-        TlsError { file: self, message: format!("{}: {cause}", path.display()) }
+    fn error(self, pem: &PemFile, cause: impl std::fmt::Display) -> TlsError {
+        TlsError { file: self, message: format!("{}: {cause}", pem.path.display()) }
     }
 
-    fn certificates(self, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
-            Ok(found) if found.is_empty() => {
-                Err(TlsError { file: self, message: format!("{} contains no certificate", path.display()) })
-            }
+    fn text(self, pem: &PemFile) -> Result<String, TlsError> {
+        let bytes = std::fs::read(&pem.path).map_err(|error| self.error(pem, error))?;
+        Ok((pem.decode)(&bytes).into_owned())
+    }
+
+    fn certificates(self, pem: &PemFile) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let text = self.text(pem)?;
+        match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+            Ok(found) if found.is_empty() => Err(TlsError {
+                file: self,
+                message: format!("{} contains no certificate", pem.path.display()),
+            }),
             Ok(found) => Ok(found),
-            Err(error) => Err(self.error(path, error)),
+            Err(error) => Err(self.error(pem, error)),
         }
     }
 }
@@ -75,22 +92,23 @@ impl Tls {
             None => {
                 builder.clone().with_native_roots().unwrap_or_else(|_| builder.with_root_certificates(roots))
             }
-            Some(path) => {
-                let pinned = TlsFile::Authorities.certificates(path)?;
+            Some(pem) => {
+                let pinned = TlsFile::Authorities.certificates(pem)?;
                 for certificate in pinned.iter().cloned() {
-                    roots.add(certificate).map_err(|error| TlsFile::Authorities.error(path, error))?;
+                    roots.add(certificate).map_err(|error| TlsFile::Authorities.error(pem, error))?;
                 }
                 let chains =
                     WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
                         .build()
-                        .map_err(|error| TlsFile::Authorities.error(path, error))?;
+                        .map_err(|error| TlsFile::Authorities.error(pem, error))?;
                 let verifier = Verifier { trust: Trust::File { pinned, chains }, provider };
                 builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
             }
         };
         let Some((certificate, key)) = &self.identity else { return Ok(builder.with_no_client_auth()) };
         let chain = TlsFile::Certificate.certificates(certificate)?;
-        let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| TlsFile::Key.error(key, error))?;
+        let secret = PrivateKeyDer::from_pem_slice(TlsFile::Key.text(key)?.as_bytes())
+            .map_err(|error| TlsFile::Key.error(key, error))?;
         builder.with_client_auth_cert(chain, secret).map_err(|error| TlsFile::Key.error(key, error))
     }
 }

@@ -1,7 +1,7 @@
 //! Reads and replaces files.
 
 use std::fs::File;
-use std::io::{Read, Result, Write};
+use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -79,6 +79,14 @@ pub fn replace_file(path: &Path, text: &str) -> Result<()> {
     write_atomically(path, text, 0o666)
 }
 
+/// Reads a text file that a user may have written, in any encoding that [`model::draft::decode_text`] accepts.
+pub fn read_text(path: &Path) -> Result<String> {
+    let bytes = std::fs::read(path)?;
+    let text =
+        model::draft::decode_text(&bytes).map_err(|it| Error::new(ErrorKind::InvalidData, it.to_string()))?;
+    Ok(text.into_owned())
+}
+
 /// Reads a file, but at most one byte more than `limit`, by which the caller sees that the file is too large. A device such as
 /// `/dev/zero` has no end.
 pub fn read_limited(path: &Path, limit: usize) -> Result<Vec<u8>> {
@@ -103,7 +111,7 @@ mod tests {
         first.file().write_all(b"first").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"old");
         write_atomically(&path, "second", 0o600).unwrap();
-        assert_eq!(first.commit_new().unwrap_err().kind(), std::io::ErrorKind::AlreadyExists);
+        assert_eq!(first.commit_new().unwrap_err().kind(), ErrorKind::AlreadyExists);
         assert_eq!(fs::read(&path).unwrap(), b"second");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);

@@ -136,7 +136,7 @@ pub use client::Client;
 pub use context::{AddOnStatus, Context, CredentialsRequest, Peer, PeerMember, Review, Scope, SecretValues};
 pub use directory::{Directory, Found};
 pub use error::{Class, Error, HELD_BY_WORKLOADS, STILL_RUNNING};
-pub use file::{AtomicFile, read_limited, replace_file, write_atomically};
+pub use file::{AtomicFile, read_limited, read_text, replace_file, write_atomically};
 pub use finding::Finding;
 pub use generation::Generation;
 pub use interface::balancer::{Backend, BackendState, BalancerFeatures, BalancerState, Balancers, from_l4};

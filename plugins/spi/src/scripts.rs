@@ -78,14 +78,16 @@ impl Scripts {
             }
             false => self.read_file(url)?,
         };
-        String::from_utf8(bytes).map_err(|_| Error::invalid(format!("{url}: not UTF-8 text")))
+        let text =
+            model::draft::decode_text(&bytes).map_err(|why| Error::invalid(format!("{url}: {why}")))?;
+        Ok(text.into_owned())
     }
 
-    /// The text at a URL, and the record of it for [`Source::tags`].
+    /// The boot script at a URL, with LF line ends, and the record of it for [`Source::tags`].
     pub async fn fetch_with_sources(&self, url: &str) -> Result<(String, Vec<Source>), Error> {
         let text = self.fetch(url).await?;
         let sources = Vec::from_iter((!url.starts_with("str://")).then(|| source(url, &text)));
-        Ok((text, sources))
+        Ok((LineEnds::Lf.apply(text), sources))
     }
 
     /// Whether this URL or path may be read.
@@ -155,7 +157,7 @@ impl Scripts {
 
     /// A template that is there already; what it includes by a relative path is beside `url`.
     pub async fn render_text(&self, url: &str, text: String, scope: Scope) -> Result<Rendered, Error> {
-        self.render_noting(url, text, scope, Arc::default()).await
+        self.render_noting(url, text, scope, Arc::default(), LineEnds::Unchanged).await
     }
 
     /// The template at a URL and all that it reads, in the order in which it does.
@@ -163,7 +165,7 @@ impl Scripts {
         Ok(self.render_with_sources(url, scope).await?.1)
     }
 
-    /// The results of [`render`](Self::render) and [`sources`](Self::sources), from one rendering.
+    /// Renders a boot script, whose files are read with LF line ends, and returns its [`sources`](Self::sources) too.
     pub async fn render_with_sources(
         &self,
         url: &str,
@@ -172,7 +174,7 @@ impl Scripts {
         let url = &located(url);
         let text = self.fetch(url).await?;
         let read: Read = Arc::new(Mutex::new(vec![source(url, &text)]));
-        let rendered = self.render_noting(url, text, scope, Arc::clone(&read)).await?;
+        let rendered = self.render_noting(url, text, scope, Arc::clone(&read), LineEnds::Lf).await?;
         let read = std::mem::take(&mut *read.lock().expect("nobody panics while holding this"));
         // What is written in the template itself is not from elsewhere.
         let mut seen = BTreeSet::new();
@@ -186,28 +188,30 @@ impl Scripts {
         text: String,
         scope: Scope,
         read: Read,
+        line_ends: LineEnds,
     ) -> Result<Rendered, Error> {
+        let text = line_ends.apply(text);
+        let outside = || self.noting(read.clone(), line_ends);
         // A plan renders many scripts concurrently. The few that need much memory start again, in turn.
         static LARGE: Semaphore = Semaphore::const_new(1);
         let small = Budget::new(SMALL_RENDERING);
-        let first = self
-            .render_once(url, text.clone(), scope.clone().budget(small.clone()), read.clone(), None)
-            .await;
+        let first =
+            Self::render_once(url, text.clone(), scope.clone().budget(small.clone()), outside(), None).await;
         if small.share_used() < 1.0 {
             return first;
         }
-        self.render_once(url, text, scope, read, LARGE.acquire().await.ok()).await
+        // The time limit begins after the wait.
+        let permit = LARGE.acquire().await.ok();
+        Self::render_once(url, text, scope, outside(), permit).await
     }
 
     async fn render_once(
-        &self,
         url: &str,
         text: String,
         scope: Scope,
-        read: Read,
+        outside: Outside,
         permit: Option<SemaphorePermit<'static>>,
     ) -> Result<Rendered, Error> {
-        let outside = self.noting(read);
         let url = if url.contains("://") { url.to_owned() } else { format!("file://{}", absolute(url)) };
         let rendering = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -223,25 +227,26 @@ impl Scripts {
         rendered.map_err(|error| Error::invalid(error.to_string()))
     }
 
-    /// What templates get from outside, as far as these allow it. Only for threads that may wait; it has to be called
-    /// within a runtime.
+    /// What playbooks get from outside, as far as these allow it, with LF line ends. Only for threads that may wait; it has
+    /// to be called within a runtime.
     pub fn host(&self) -> impl Host + Send + Sync + use<> {
-        self.noting(Arc::default())
+        self.noting(Arc::default(), LineEnds::Lf)
     }
 
     /// Like [`Scripts::host`], for a script that a user runs: `metadata` reaches the plugins in `plugins`, and there is no
     /// deadline, because the script may wait for the user's answers.
     pub fn interactive_host(&self, plugins: Option<Directory>) -> impl Host + Send + Sync + use<> {
-        Outside { plugins, deadline: None, ..self.noting(Arc::default()) }
+        Outside { plugins, deadline: None, ..self.noting(Arc::default(), LineEnds::Lf) }
     }
 
-    fn noting(&self, read: Read) -> Outside {
+    fn noting(&self, read: Read, line_ends: LineEnds) -> Outside {
         let is_trusted = *self == Scripts::Anywhere;
         let plugins = Directory::by_environment(|name| std::env::var(name).ok(), std::env::home_dir());
         Outside {
             scripts: self.clone(),
             runtime: Handle::current(),
             read,
+            line_ends,
             deadline: (!is_trusted).then(|| Instant::now() + RENDER_TIMEOUT),
             plugins: plugins.filter(|_| is_trusted).map(Directory::new),
             has_warned: AtomicBool::new(false),
@@ -271,11 +276,30 @@ fn source(url: &str, text: &str) -> Source {
     Source { url: url.to_owned(), bytes: text.len() as u64, sha256 }
 }
 
+/// The line ends with which files are read.
+#[derive(Clone, Copy)]
+enum LineEnds {
+    /// For specs: an included file can become a value, and another value would replace the group's members.
+    Unchanged,
+    /// For scripts: a shell takes the CR of a CRLF as part of the line's last word.
+    Lf,
+}
+
+impl LineEnds {
+    fn apply(self, text: String) -> String {
+        match self {
+            Self::Unchanged => text,
+            Self::Lf => text.replace("\r\n", "\n"),
+        }
+    }
+}
+
 /// What templates get from outside.
 struct Outside {
     scripts: Scripts,
     runtime: Handle,
     read: Read,
+    line_ends: LineEnds,
     /// When reading files and URLs stops being allowed.
     deadline: Option<Instant>,
     /// The plugins that `metadata` reaches.
@@ -293,7 +317,7 @@ impl Host for Outside {
         let text = self.runtime.block_on(self.scripts.fetch_with(url, headers));
         let text = text.map_err(|error| error.message)?;
         self.read.lock().expect("nobody panics while holding this").push(source(url, &text));
-        Ok(text)
+        Ok(self.line_ends.apply(text))
     }
 
     fn now(&self) -> Duration {
@@ -377,6 +401,21 @@ mod tests {
         assert_eq!(rendered.text, format!("{value} {}", template::shell_quote(value)));
         let url = format!("str://{{{{ add {} 1 }}}}", secrets::encode("80"));
         assert_eq!(Scripts::default().render(&url, Scope::default()).await.expect("a word").text, "81");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_script_from_windows_is_the_same_script() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = |name: &str| dir.path().join(name).display().to_string();
+        let part = "\u{feff}echo é\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(path("part"), Vec::from_iter(part)).expect("a file");
+        std::fs::write(path("boot"), "\u{feff}#!/bin/sh\r\n{{ include `part` }}").expect("a file");
+        let scripts = Scripts::below(&path(""));
+        let (rendered, _) = scripts.render_with_sources(&path("boot"), Scope::default()).await.expect("text");
+        assert_eq!(rendered.text, "#!/bin/sh\necho é\n");
+        assert_eq!(scripts.fetch_with_sources(&path("part")).await.expect("text").0, "echo é\n");
+        let spec = scripts.render(&path("boot"), Scope::default()).await.expect("text");
+        assert_eq!(spec.text, "#!/bin/sh\r\necho é\r\n");
     }
 
     #[tokio::test(flavor = "multi_thread")]

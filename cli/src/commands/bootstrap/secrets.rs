@@ -11,7 +11,7 @@ use model::{GroupSpec, Opaque, Part};
 use spi::SecretValues;
 
 use crate::commands::request_id;
-use crate::input::read_file;
+use crate::input::read_text;
 use crate::report::{self, Failure};
 
 /// Reads the arguments of `--secret`.
@@ -22,10 +22,8 @@ pub(super) fn read(arguments: &[String]) -> Result<SecretValues, Failure> {
             return Err(Failure::usage("--secret needs a name and a file").remedy("write --secret NAME=FILE"));
         };
         SecretName::check(name).map_err(|why| Failure::usage(format!("--secret: {why}")))?;
-        let bytes = crate::commands::secret::without_line_ending(read_file(Path::new(file))?.1);
-        let text = String::from_utf8(bytes)
-            .ok()
-            .filter(|it| (1..=LARGEST).contains(&it.len()) && !it.contains('\0'));
+        let bytes = crate::commands::secret::without_line_ending(read_text(Path::new(file))?.into_bytes());
+        let text = String::from_utf8(bytes).ok().filter(|it| (1..=LARGEST).contains(&it.len()));
         let text = text.ok_or_else(|| {
             Failure::usage(format!("--secret {name}: the file must have 1 to {LARGEST} bytes of UTF-8 text"))
         })?;

@@ -107,7 +107,7 @@ impl Edit<'_> {
             std::fs::write(path, &text).map_err(cannot_write)?;
             open_editor(path).await?;
             let (name, bytes) = read_file(path)?;
-            let edited = String::from_utf8_lossy(&bytes).into_owned();
+            let edited = model::draft::decode_text_lossy(&bytes).into_owned();
             if edited == text {
                 return last_failure.map_or(Ok(None), Err);
             }
@@ -115,7 +115,7 @@ impl Edit<'_> {
             if is_empty || original.is_some() && content(&edited) == original {
                 return Ok(None);
             }
-            let can_reopen = io::stdin().is_terminal() && edited.as_bytes() == bytes;
+            let can_reopen = io::stdin().is_terminal() && model::draft::decode_text(&bytes).is_ok();
             let result = tokio::select! {
                 result = self.apply((name, bytes)) => result,
                 () = interrupted()? => Err(Failure::new("interrupted; the edit may have been applied").exit(report::INTERRUPTED)),

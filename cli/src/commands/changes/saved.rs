@@ -10,7 +10,7 @@ use super::validation::validated;
 use crate::commands::cluster_spec::update::ClusterUpdate;
 use crate::commands::{client, request_id};
 use crate::global::{Format, Global};
-use crate::input::read_file_within;
+use crate::input::{decode, read_file_within};
 use crate::output;
 use crate::report::{Failure, REFUSED};
 
@@ -90,7 +90,8 @@ pub(super) async fn commit(
     global: &Global,
 ) -> Result<(Client, pb::ObjectsApplied), Failure> {
     let (name, bytes) = read_file_within(path, MAX_PLAN_FILE)?;
-    let (plan, client) = (PlanFile::read(&name, &bytes)?, client(global).await?);
+    let plan = PlanFile::read(&name, decode(name.clone(), &bytes)?.as_bytes())?;
+    let client = client(global).await?;
     if plan.has_only_groups() && !consent.allow_data_loss {
         let groups = Some(commit_groups(&client, plan, consent.note, apply_set).await?);
         return Ok((client, pb::ObjectsApplied { groups, ..Default::default() }));

@@ -29,7 +29,7 @@ fn docker_directory() -> Result<PathBuf, Failure> {
 }
 
 fn read_json(path: &Path) -> Option<Value> {
-    serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+    serde_json::from_str(&spi::read_text(path).ok()?).ok()
 }
 
 /// The name and the directory of the cluster's context.

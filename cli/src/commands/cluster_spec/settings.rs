@@ -125,11 +125,15 @@ impl ClusterFile {
             let limit = model::secret::LARGEST;
             let bytes =
                 spi::read_limited(&self.local_path(path), limit).map_err(|it| wrong(it.to_string()))?;
-            let text = String::from_utf8(bytes).ok().filter(|it| (1..=limit).contains(&it.len()));
-            all.files.insert(
-                key.clone(),
-                text.ok_or_else(|| wrong(format!("it must have 1 to {limit} bytes of text")))?,
-            );
+            let wrong_size = || wrong(format!("it must have 1 to {limit} bytes of text"));
+            if bytes.len() > limit {
+                return Err(wrong_size());
+            }
+            let text = model::draft::decode_text(&bytes).map_err(|it| wrong(it.to_string()))?;
+            if !(1..=limit).contains(&text.len()) {
+                return Err(wrong_size());
+            }
+            all.files.insert(key.clone(), text.into_owned());
         }
         Ok(all)
     }

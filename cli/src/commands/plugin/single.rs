@@ -33,9 +33,8 @@ pub(super) fn config(plugins: &Path) -> Result<Config, Failure> {
         Failure::usage("cannot find the current user's home directory").remedy("set INFRAKIT_HOME")
     })?;
     let name = var("INFRAKIT_ID").unwrap_or_else(|| "manager1".to_owned());
-    let leader = std::fs::read_to_string(
-        var("INFRAKIT_LEADER_FILE").map_or_else(|| home.join("leader"), PathBuf::from),
-    );
+    let leader =
+        spi::read_text(&var("INFRAKIT_LEADER_FILE").map_or_else(|| home.join("leader"), PathBuf::from));
     if let Some(why) = others(var("INFRAKIT_MANAGER_BACKEND").as_deref(), leader.ok().as_deref(), &name) {
         return Err(Failure::usage(
             "this command can only start a single-manager cluster, but the environment is set up for \

@@ -106,7 +106,8 @@ fn machine(argument: &str) -> Result<(Mac, String), Failure> {
     if bytes.len() > MAX_BOOT_DATA {
         return Err(unusable("the file is too large".to_owned()));
     }
-    Ok((mac, String::from_utf8(bytes).map_err(|error| unusable(error.to_string()))?))
+    let text = model::draft::decode_text(&bytes).map_err(|error| unusable(error.to_string()))?;
+    Ok((mac, text.replace("\r\n", "\n")))
 }
 
 fn start(address: SocketAddr, routed: bool, dir: PathBuf) -> Result<(Images, Netboot), Failure> {

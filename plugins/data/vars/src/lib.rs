@@ -46,11 +46,11 @@ async fn make(setup: &Setup) -> Result<Plugin, String> {
 /// What a file has; none if it is not there yet.
 fn read(path: &Path) -> Result<Option<Value>, String> {
     let failed = |why: String| format!("{}: {why}", path.display());
-    let text = match std::fs::read(path) {
+    let text = match spi::read_text(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         text => text.map_err(|error| failed(error.to_string()))?,
     };
-    let tree: Value = serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))?;
+    let tree: Value = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
     if tree.is_object() {
         Ok(Some(tree))
     } else {

@@ -1,7 +1,5 @@
 //! A connection to an engine with TLS, as `docker --tlsverify` makes it.
 
-use std::path::PathBuf;
-
 use bollard::{BollardRequest, Docker};
 use kit::http::{self, TlsFile};
 
@@ -9,7 +7,7 @@ use crate::address::Tls;
 
 /// A client of the engine at `HOST:PORT`. The files are read now.
 pub(crate) fn connect(address: &str, tls: &Tls, seconds: u64) -> Result<Docker, String> {
-    let path = |it: &Option<String>| it.as_ref().map(PathBuf::from);
+    let path = |it: &Option<String>| it.as_ref().map(kit::pem::file);
     let tls = http::Tls {
         ca_file: path(&tls.ca_file),
         insecure: tls.insecure_skip_verify,

@@ -1,6 +1,5 @@
 //! What all types of the plugin share: the client, the namespace, and the handling of eventual consistency.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use aws_session::Sessions;
@@ -30,7 +29,7 @@ pub(crate) struct Account {
 impl Account {
     pub(crate) fn of(setup: &Setup) -> Result<Self, NotMade> {
         let option = |key: &str| setup.options.get(key).cloned();
-        let tls = http::Tls { ca_file: option("ca-file").map(PathBuf::from), ..http::Tls::default() };
+        let tls = http::Tls { ca_file: option("ca-file").map(kit::pem::file), ..http::Tls::default() };
         let http = http::Client::new(&http::Config::for_api(tls))
             .map_err(|it| NotMade::Options(format!("ca-file: {it}")))?;
         if option("endpoint").is_some_and(|it| !spi::http::is_url(&it) || it.parse::<http::Uri>().is_err()) {

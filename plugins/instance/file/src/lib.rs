@@ -63,7 +63,7 @@ impl Files {
     }
 
     fn read(&self, path: &Path) -> Result<InstanceSpec, Error> {
-        let text = std::fs::read_to_string(path).map_err(|error| failed(path, error))?;
+        let text = spi::read_text(path).map_err(|error| failed(path, error))?;
         spi::instance_spec_from_json(&text).map_err(|error| failed(path, error))
     }
 

@@ -125,7 +125,7 @@ impl Cloud {
         let is = |key, values: [&str; 2]| {
             self.get(key).is_some_and(|it| values.iter().any(|value| it.eq_ignore_ascii_case(value)))
         };
-        let path = |key| self.get(key).map(PathBuf::from);
+        let path = |key| self.get(key).map(kit::pem::file);
         let insecure = is("insecure", ["true", "1"]) || is("verify", ["false", "0"]);
         Tls {
             ca_file: path("cacert"),

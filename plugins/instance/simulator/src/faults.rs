@@ -41,7 +41,7 @@ impl Faults {
     /// The fault for this call, if any; counted faults are used up.
     pub(crate) fn take(&self, call: &str) -> Option<Fault> {
         let path = self.dir.as_ref()?.join(call);
-        let text = std::fs::read_to_string(&path).ok()?;
+        let text = spi::read_text(&path).ok()?;
         let (what, count) = match text.trim().split_once(" x ") {
             Some((what, count)) => (what, count.trim().parse::<u64>().ok()),
             None => (text.trim(), None),

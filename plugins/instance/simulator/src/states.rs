@@ -83,7 +83,7 @@ impl States {
         let entries = self.dir.as_ref().and_then(|dir| std::fs::read_dir(dir).ok());
         let mut all = BTreeMap::new();
         for entry in entries.into_iter().flatten().flatten() {
-            let Ok(text) = std::fs::read_to_string(entry.path()) else { continue };
+            let Ok(text) = spi::read_text(&entry.path()) else { continue };
             match parse(&text) {
                 Ok(state) => {
                     all.insert(InstanceId::from(entry.file_name().to_string_lossy().into_owned()), state);

@@ -83,7 +83,7 @@ impl Store {
                 continue;
             }
             let id = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-            let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
+            let text = spi::read_text(&path).map_err(|error| error.to_string());
             match text.and_then(|text| spi::instance_spec_from_json(&text).map_err(|error| error.to_string()))
             {
                 Ok(spec) => {

@@ -165,7 +165,7 @@ impl Settings {
                 return Err(NotMade::Options(format!("insecure: `{other}` is not valid; use true or false")));
             }
         };
-        let tls = Tls { ca_file: self.get("ca-file").map(Into::into), insecure, identity: None };
+        let tls = Tls { ca_file: self.get("ca-file").map(kit::pem::file), insecure, identity: None };
         http::Client::new(&config(tls)).map_err(|it| NotMade::Options(format!("ca-file: {it}")))
     }
 

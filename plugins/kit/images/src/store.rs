@@ -103,7 +103,8 @@ impl Store {
         let dir = self.dir_of(digest);
         let names = state::names(&dir)?;
         let file = |role: Role| names.iter().find(|it| *it == role.name()).map(|it| dir.join(it));
-        let own = state::read(&dir.join(Role::Cmdline.name()))?.unwrap_or_default();
+        let read = |path: PathBuf| spi::read_text(&path).map_err(|error| failed(&path, error));
+        let own = file(Role::Cmdline).map(read).transpose()?.unwrap_or_default();
         let parts = own.lines().chain([arguments]).map(str::trim).filter(|it| !it.is_empty());
         let disk = |path: PathBuf| {
             let header = spi::read_limited(&path, 8).map_err(|error| failed(&path, error))?;
