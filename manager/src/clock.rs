@@ -1,9 +1,10 @@
 //! The one place that reads the clock.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::Timestamp;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The wall clock, read once and advanced by the monotonic clock, so that setting the clock of the machine
@@ -24,7 +25,7 @@ impl Clock {
 
     /// The current time.
     pub fn now(&self) -> Timestamp {
-        let mut base = self.base.lock().expect("the lock is not poisoned");
+        let mut base = self.base.lock();
         let (at, time) = base.get_or_insert_with(|| (Instant::now(), self.wall()));
         Timestamp(*time + at.elapsed().as_millis() as u64)
     }
@@ -33,7 +34,7 @@ impl Clock {
     /// been ahead, and committed times must not stay in the future.
     pub fn raise(&self, agreed: Timestamp) {
         let time = self.now().0.max(self.wall()).max(agreed.0);
-        *self.base.lock().expect("the lock is not poisoned") = Some((Instant::now(), time));
+        *self.base.lock() = Some((Instant::now(), time));
     }
 
     /// The machine's wall clock, from which [`Clock::now`] may have departed.

@@ -1,11 +1,12 @@
 //! The leader lease, checked before every plugin call: a leader that was deposed while it was paused or
 //! partitioned is the last to notice.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::failpoints::{Protection, is_left_out};
 use model::{Answer, Command, Term};
+use parking_lot::Mutex;
 use raft::Replica;
 use spi::{Epoch, since_boot};
 
@@ -55,7 +56,7 @@ impl Lease {
                 // The clock of the lease stood still: only a new confirmation counts.
                 tracing::warn!(term = %self.term, "this machine was suspended; renewing the leader lease");
                 match self.replica.read().await {
-                    Ok(_) => *self.slept.lock().expect("the lock is not poisoned") = slept,
+                    Ok(_) => *self.slept.lock() = slept,
                     Err(_) => tokio::time::sleep(AGAIN).await,
                 }
             } else if self.replica.holds_lease(self.term) {
@@ -67,6 +68,6 @@ impl Lease {
     }
 
     fn slept(&self) -> Duration {
-        *self.slept.lock().expect("the lock is not poisoned")
+        *self.slept.lock()
     }
 }

@@ -29,7 +29,7 @@ mod webhook;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
@@ -43,6 +43,7 @@ use model::secret::SecretName;
 use model::state::StoredSecret;
 use model::state::TemplateRecord;
 use model::{ClusterId, Description, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Template};
+use parking_lot::Mutex;
 use raft::Published;
 use spi::{Call, Class, Client, Directory, Flavors, Hello, Instances, interface};
 use tokio::sync::{Semaphore, watch};
@@ -115,12 +116,12 @@ impl Plugins {
         }
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, PluginSession>> {
-        self.known.lock().expect("the lock is not poisoned")
+    fn known(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, PluginSession>> {
+        self.known.lock()
     }
 
-    fn listers(&self) -> std::sync::MutexGuard<'_, BTreeMap<PluginName, Lister>> {
-        self.listers.lock().expect("the lock is not poisoned")
+    fn listers(&self) -> parking_lot::MutexGuard<'_, BTreeMap<PluginName, Lister>> {
+        self.listers.lock()
     }
 
     /// Frees the memory of the latest listings.
@@ -282,12 +283,12 @@ impl World for Plugins {
 
     fn forget(&self, plugin: &PluginName) {
         self.listers().remove(plugin);
-        self.streams.lock().expect("the lock is not poisoned").remove(plugin);
+        self.streams.lock().remove(plugin);
     }
 
     async fn next_event(&self, plugin: &PluginName) -> Result<InstanceEvent, String> {
         let events = {
-            let mut streams = self.streams.lock().expect("the lock is not poisoned");
+            let mut streams = self.streams.lock();
             streams.entry(plugin.clone()).or_default().clone()
         };
         let mut events = events.lock().await;

@@ -3,10 +3,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use model::text::{self, Form, Lookup, Origin, Piece, Placeholder, Text, Unresolved};
 use model::{Description, Opaque, State};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use template::{Budget, Cost, Nowhere, Pass, Scope, Template};
 
@@ -124,10 +125,6 @@ impl Actions {
     }
 }
 
-fn lock(actions: &Mutex<Actions>) -> MutexGuard<'_, Actions> {
-    actions.lock().expect("the lock is not poisoned")
-}
-
 impl<'a> Renderer<'a> {
     /// With a state, the actions see the values of secrets, so the result must not be stored.
     pub(crate) fn new(context: &'a Value, state: Option<Arc<State>>) -> Self {
@@ -143,12 +140,12 @@ impl<'a> Renderer<'a> {
 
     /// Whether an action has used a secret or a reference. Such templates are stored, and rendered for each plugin call.
     pub(crate) fn needs_values(&self) -> bool {
-        lock(&self.actions).needs_values
+        self.actions.lock().needs_values
     }
 
     /// A placeholder of an action that had no value. The results are wrong then.
     pub(crate) fn unresolved(&self) -> Option<Unresolved> {
-        lock(&self.actions).unresolved.clone()
+        self.actions.lock().unresolved.clone()
     }
 
     /// Renders every string. Both the input and the result are in [`Form::Stored`].
@@ -157,10 +154,10 @@ impl<'a> Renderer<'a> {
         budget::for_instance(|budget| {
             budget.charge(Cost { handled: json.len(), ..Cost::default() });
             let scope = scope(self.context, budget)
-                .filter_literals(move |it| lock(&for_literals).literal(it))
-                .filter_output(move |it| lock(&for_output).output(it));
+                .filter_literals(move |it| for_literals.lock().literal(it))
+                .filter_output(move |it| for_output.lock().output(it));
             let render = |text: &str| {
-                lock(&self.actions).has_seen_data = self.has_foreign_text;
+                self.actions.lock().has_seen_data = self.has_foreign_text;
                 run(text, &scope, budget)
             };
             map_templates(json, render).map(Opaque::from_json)

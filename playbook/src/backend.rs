@@ -1,7 +1,8 @@
 //! What is done with the text of a script: the directive between `=%` and `%=`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use template::{Scope, Value};
 
 use crate::kind::text_of;
@@ -49,7 +50,7 @@ pub(crate) fn add(scope: Scope, called: &Called) -> Scope {
         let called = Arc::clone(called);
         scope.function(name, move |values| {
             let backend = backend(name, values)?;
-            called.lock().unwrap_or_else(PoisonError::into_inner).push(backend);
+            called.lock().push(backend);
             Ok("".into())
         })
     })

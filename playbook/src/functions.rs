@@ -1,8 +1,9 @@
 //! The functions that only scripts have.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use template::{Scope, Value};
 
 use crate::caller::{Caller, Question};
@@ -117,7 +118,7 @@ impl RenderContext {
     }
 
     fn note<T>(&self, note: impl FnOnce(&mut Notes) -> T) {
-        note(&mut self.notes.lock().unwrap_or_else(PoisonError::into_inner));
+        note(&mut self.notes.lock());
     }
 }
 

@@ -1,8 +1,9 @@
 //! A script: read once, and filled in with what it is told.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use template::{Call, Error, Host, Pass, Template, Value};
 
 use crate::backend::{self, Backend, Called};
@@ -144,7 +145,7 @@ impl Script {
         let scope =
             rendered.variables.into_iter().fold(scope, |scope, (name, value)| scope.variable(name, value));
         self.directives.render(&backend::add(scope, &called), host)?;
-        let mut called = std::mem::take(&mut *called.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut called = std::mem::take(&mut *called.lock());
         match (called.pop(), called.is_empty()) {
             (Some(backend), true) => Ok((rendered.text, backend, rendered.said)),
             (None, _) => {
@@ -169,7 +170,7 @@ impl Filled {
 }
 
 fn notes(told: &RenderContext) -> Notes {
-    told.notes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    told.notes.lock().clone()
 }
 
 /// A text without these secrets, as they are or within a JSON string.

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -12,6 +12,7 @@ use model::state::Applied;
 use model::{Change, LogIndex, State, Term};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use crate::codec;
@@ -75,7 +76,7 @@ impl History {
     }
 
     fn add(&self, events: Vec<Event>) {
-        let mut kept = self.kept.lock().expect("the lock is not poisoned");
+        let mut kept = self.kept.lock();
         for event in events {
             let event = Arc::new(event);
             if event.is_login() {
@@ -111,7 +112,7 @@ impl History {
 
     /// What is kept, and what follows without a gap.
     pub(crate) fn follow(&self) -> (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>) {
-        let kept = self.kept.lock().expect("the lock is not poisoned");
+        let kept = self.kept.lock();
         (kept.iter().cloned().collect(), self.live.subscribe())
     }
 }

@@ -1,6 +1,8 @@
 //! Limits that several renderings share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// An amount of work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -26,7 +28,7 @@ impl Budget {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Cost> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.used.lock()
     }
 
     /// At most the limit, because work beyond it is refused before it is done.

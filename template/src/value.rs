@@ -1,7 +1,9 @@
 //! The values that templates work with.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use crate::time::Moment;
 
@@ -224,14 +226,13 @@ impl Map {
         self.write(|entries| entries.insert(name.into(), value));
     }
 
-    // Nothing panics while it holds a lock; a lock that is poisoned all the same protects a whole map.
     fn read<T>(&self, look: impl FnOnce(&BTreeMap<Arc<str>, Value>) -> T) -> T {
-        look(&self.0.0.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.0.0.read())
     }
 
     /// What was there before is dropped after the lock is free.
     fn write(&self, change: impl FnOnce(&mut BTreeMap<Arc<str>, Value>) -> Option<Value>) {
-        let before = change(&mut self.0.0.write().unwrap_or_else(PoisonError::into_inner));
+        let before = change(&mut self.0.0.write());
         drop(before);
     }
 }
@@ -250,7 +251,7 @@ impl Drop for Items {
 
 impl Drop for Entries {
     fn drop(&mut self) {
-        let entries = std::mem::take(self.0.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let entries = std::mem::take(self.0.get_mut());
         take_apart(entries.into_values().collect());
     }
 }
@@ -266,7 +267,7 @@ fn take_apart(mut left: Vec<Value>) {
             }
             Value::Map(map) => {
                 if let Some(mut entries) = Arc::into_inner(map.0) {
-                    let entries = entries.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+                    let entries = entries.0.get_mut();
                     left.extend(std::mem::take(entries).into_values());
                 }
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use api::tls::{self, Tls};
 use api::{BadCertificate, Subject};
 use futures_util::Stream;
 use model::{ClusterId, NodeId};
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;
 use spi::listener::{self, Listener, Standing};
@@ -271,7 +272,7 @@ impl ForeignCallers {
         if *cluster == self.own {
             return;
         }
-        let mut told = self.told.lock().expect("the lock is not poisoned");
+        let mut told = self.told.lock();
         if told.len() < MOST_FOREIGN_CALLERS && told.insert((cluster.clone(), node)) {
             tracing::warn!(
                 %from, %node, other = cluster.short(), own = self.own.short(),

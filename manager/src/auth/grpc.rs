@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use http_body_util::Limited;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use model::access::TokenId;
 use model::{LogIndex, State};
+use parking_lot::Mutex;
 use raft::Published;
 use rustls::pki_types::CertificateDer;
 use spi::listener::{Busy, Handle, Standing};
@@ -106,7 +107,7 @@ impl AuthLayer {
     /// The names of the authorities that are trusted, read out of their certificates at every change.
     fn trusted(&self, state: &State) -> Arc<Vec<Vec<u8>>> {
         let Some(known) = &state.authorities else { return Arc::default() };
-        let mut names = self.names.lock().expect("the lock is not poisoned");
+        let mut names = self.names.lock();
         if names.0 != known.changed {
             let name = |it: &Arc<[u8]>| api::named(&CertificateDer::from(&it[..])).ok();
             *names = (known.changed, Arc::new(known.trusted().filter_map(name).collect()));

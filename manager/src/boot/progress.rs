@@ -1,12 +1,13 @@
 //! The latest report of each booting machine. It is not replicated, because machines repeat their reports to a new leader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use model::access::TokenId;
 use model::boot::Boots;
 use model::redaction::Redactor;
+use parking_lot::Mutex;
 
 /// Its texts are redacted.
 pub(crate) struct Progress {
@@ -24,12 +25,12 @@ pub(crate) struct Reports(Mutex<BTreeMap<TokenId, Arc<Progress>>>);
 
 impl Reports {
     pub(crate) fn get(&self, token: &TokenId) -> Option<Arc<Progress>> {
-        self.0.lock().expect("the lock is not poisoned").get(token).cloned()
+        self.0.lock().get(token).cloned()
     }
 
     /// The first report of a machine also removes those of machines that no longer boot.
     pub(crate) fn insert(&self, token: TokenId, progress: Progress, boots: &Boots) {
-        let mut reports = self.0.lock().expect("the lock is not poisoned");
+        let mut reports = self.0.lock();
         if reports.insert(token, Arc::new(progress)).is_none() {
             reports.retain(|token, _| boots.get(token).is_some());
         }

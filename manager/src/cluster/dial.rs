@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::Subject;
 use api::tls::{self, Tls};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use raft::{Dial, Line};
 use rustls::pki_types::CertificateDer;
 use tokio::io::BufReader;
@@ -53,7 +54,7 @@ impl Secure {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let connected = tls::connect(address, self.tls.client()?).await;
-        let mut refused = self.refused.lock().expect("the lock is not poisoned");
+        let mut refused = self.refused.lock();
         match &connected {
             Err(error) if error.get_ref().is_some_and(|it| it.is::<rustls::Error>()) => {
                 refused.insert(address.to_owned(), (Instant::now(), error.to_string()));
@@ -64,7 +65,7 @@ impl Secure {
     }
 
     fn is_refused(&self, address: &str) -> Option<String> {
-        let refused = self.refused.lock().expect("the lock is not poisoned");
+        let refused = self.refused.lock();
         refused.get(address).filter(|(at, _)| at.elapsed() < REFUSED_PAUSE).map(|(_, why)| why.clone())
     }
 

@@ -2,9 +2,10 @@
 //! ingresses would together take quadratic time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use model::PluginName;
+use parking_lot::Mutex;
 use spi::{BalancerState, Balancers, Error};
 use tokio::time::Instant;
 
@@ -24,8 +25,7 @@ impl RecentStates {
         newer_than: Option<Instant>,
     ) -> Result<Arc<BalancerState>, Error> {
         let called_at = Instant::now();
-        let latest =
-            self.0.lock().expect("the lock is not poisoned").entry(name.clone()).or_default().clone();
+        let latest = self.0.lock().entry(name.clone()).or_default().clone();
         let mut latest = latest.lock().await;
         match &*latest {
             Some((at, result))

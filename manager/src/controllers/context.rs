@@ -189,7 +189,7 @@ impl<W: World> Context<W> {
 
     /// Something that may still depend on a resource of this object. Its end causes a pass.
     pub(super) fn user_of(&self, target: &Target) -> Option<ObjectKey> {
-        let mut users = self.shared.users.lock().expect("the lock is not poisoned");
+        let mut users = self.shared.users.lock();
         users.follow(&self.state);
         users.of(target).next().cloned()
     }

@@ -11,12 +11,13 @@
 //! Nothing shortens a plugin's declared minimum interval, or the back-off after a failed listing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use model::observed::{ListingHistory, Trouble};
 use model::{Actor, Change, Command, GroupId, InstanceId, Listing, PluginName, RequestId};
+use parking_lot::{Mutex, MutexGuard};
 use raft::Replica;
 use spi::Backoff;
 use tokio::sync::{Notify, watch};
@@ -125,13 +126,13 @@ const MOST_SAID: usize = 10_000;
 
 impl Demand {
     fn blocked(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
-        self.blocked.lock().expect("the lock is not poisoned")
+        self.blocked.lock()
     }
 
     /// Ends when a listing would compete with no other work on this plugin, and a group needs one.
     async fn until_all_are_blocked(&self) {
         let are_blocked = || {
-            let (moving, blocked) = (self.moving.lock().expect("the lock is not poisoned"), self.blocked());
+            let (moving, blocked) = (self.moving.lock(), self.blocked());
             !blocked.is_empty() && moving.is_subset(&blocked)
         };
         while !are_blocked() {
@@ -140,7 +141,7 @@ impl Demand {
     }
 
     fn said(&self, instance: InstanceId) {
-        let mut said = self.said_gone.lock().expect("the lock is not poisoned");
+        let mut said = self.said_gone.lock();
         if said.len() < MOST_SAID {
             said.insert(instance, Instant::now());
         }
@@ -149,7 +150,7 @@ impl Demand {
     /// The instances that are gone by the plugin's word and not in this listing, which began at that time. A listing
     /// that began after the word and shows the instance takes the word back.
     fn gone_from(&self, listing: &Listing, began: Instant) -> BTreeSet<InstanceId> {
-        let mut said = self.said_gone.lock().expect("the lock is not poisoned");
+        let mut said = self.said_gone.lock();
         said.retain(|_, at| at.elapsed() < SAID_FOR);
         let mut gone = Vec::new();
         said.retain(|instance, at| {
@@ -173,7 +174,7 @@ impl<W: World> Observers<W> {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<PluginName, Observer>> {
-        self.all.lock().expect("the lock is not poisoned")
+        self.all.lock()
     }
 
     /// Every listing of the plugin. To be given back by [`Observers::leave`].
@@ -217,7 +218,7 @@ impl<W: World> Observers<W> {
     /// Says whether a group is in motion on this plugin.
     pub(super) fn moving(&self, plugin: &PluginName, group: &GroupId, moves: bool) {
         let began = self.all().get(plugin).is_some_and(|observer| {
-            let mut moving = observer.demand.moving.lock().expect("the lock is not poisoned");
+            let mut moving = observer.demand.moving.lock();
             let began = moves && moving.is_empty();
             if moves {
                 observer.demand.moved.store(true, Ordering::Relaxed);
@@ -362,7 +363,7 @@ async fn list_again_and_again<W: World>(
                 }
             }
         };
-        let moves = || !demand.moving.lock().expect("the lock is not poisoned").is_empty();
+        let moves = || !demand.moving.lock().is_empty();
         // One slow listing, such as the first or one on a busy host, does not show that the next will be slow, and must not delay healing.
         let took = began.elapsed();
         let work =

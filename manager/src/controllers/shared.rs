@@ -1,11 +1,12 @@
 //! What the reconcilers of one term share, and what they show of themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use model::{
     GroupId, GroupState, Health, InstanceRef, Millis, ObjectKey, Observed, Plan, Revision, State, Term, tags,
 };
+use parking_lot::Mutex;
 use raft::Replica;
 use spi::AddOnStatus;
 use tokio::sync::watch;
@@ -218,8 +219,8 @@ impl Assessments {
         *self.all() = Latest::default();
     }
 
-    fn all(&self) -> std::sync::MutexGuard<'_, Latest> {
-        self.latest.lock().expect("the lock is not poisoned")
+    fn all(&self) -> parking_lot::MutexGuard<'_, Latest> {
+        self.latest.lock()
     }
 }
 

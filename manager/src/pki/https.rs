@@ -2,9 +2,10 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -110,7 +111,7 @@ impl Certificates {
         let mut config = cluster.clone();
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         if let Some(loaded) = self.0.as_ref().filter(|_| hello.server_name() != Some(api::tls::SERVER_NAME)) {
-            let key = loaded.lock().expect("the lock is not poisoned").current();
+            let key = loaded.lock().current();
             config.cert_resolver = Arc::new(SingleCertAndKey::from(key));
         }
         Some(Arc::new(config))

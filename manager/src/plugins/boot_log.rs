@@ -1,10 +1,10 @@
 //! Finds the reason for a failed or stalled boot in an instance's log.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use model::InstanceRef;
+use parking_lot::Mutex;
 use spi::LogChunk;
 
 /// A booting member is checked every second, and reading a console counts against the provider's rate limit.
@@ -36,7 +36,7 @@ impl BootLogs {
         member: &InstanceRef,
         read: impl Future<Output = Option<String>>,
     ) -> Option<String> {
-        let known = || self.0.lock().expect("the lock is not poisoned");
+        let known = || self.0.lock();
         known().retain(|_, (at, _)| at.elapsed() < READ_INTERVAL);
         if let Some((_, excerpt)) = known().get(member) {
             return excerpt.clone();

@@ -1,8 +1,9 @@
 //! Limits the concurrent calls to one plugin, and lowers the limit when its provider throttles.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -72,7 +73,7 @@ impl Pace {
     }
 
     fn limit(&self) -> MutexGuard<'_, Limit> {
-        self.limit.lock().expect("the lock is not poisoned")
+        self.limit.lock()
     }
 }
 

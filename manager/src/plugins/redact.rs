@@ -13,7 +13,7 @@ use super::Plugins;
 impl Plugins {
     pub(super) fn redactor(&self) -> Arc<Redactor> {
         let secrets = self.secrets.borrow().state.secrets.clone();
-        let mut cached = self.redaction.lock().expect("the lock is not poisoned");
+        let mut cached = self.redaction.lock();
         if !cached.0.ptr_eq(&secrets) && cached.0 != secrets {
             let values = secrets.iter().flat_map(|(name, stored)| stored.values().map(move |it| (name, it)));
             cached.1 = Arc::new(Redactor::of(values));

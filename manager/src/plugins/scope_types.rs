@@ -1,10 +1,10 @@
 //! What the manager remembers about scopes, and what it builds a context for. `scopes.rs` uses both.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Instant;
 
 use model::GroupSpec;
+use parking_lot::Mutex;
 use spi::Scope;
 
 /// The scopes of some properties, and when the flavor named them.

@@ -46,7 +46,7 @@ impl Plugins {
         }
         let key: [u8; 32] =
             Sha256::digest(format!("{}\n{}", flavor.plugin, flavor.properties.as_json())).into();
-        let known = || self.scopes.by_flavor.lock().expect("the lock is not poisoned");
+        let known = || self.scopes.by_flavor.lock();
         let before = known().get(&key).cloned();
         if let Some((_, scopes)) = before.as_ref().filter(|(at, _)| at.elapsed() < SCOPES_LIFETIME) {
             return Ok(scopes.clone());

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use model::NodeId;
+use parking_lot::Mutex;
 use raft::{Replica, Role};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -79,7 +80,7 @@ impl Forward {
             .replica
             .address_of(node)
             .ok_or_else(|| Status::unavailable(format!("the address of manager {node} is not known yet")))?;
-        let mut channels = self.channels.lock().expect("the lock is not poisoned");
+        let mut channels = self.channels.lock();
         if let Some((known, channel)) = channels.get(&node)
             && *known == address
         {

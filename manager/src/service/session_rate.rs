@@ -1,11 +1,11 @@
 //! Limits how fast a token creates dashboard sessions.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use api::{Code, Error};
 use model::access::TokenId;
+use parking_lot::Mutex;
 
 /// Each new session is written to the Raft log.
 const MAX_NEW_SESSIONS: usize = 10;
@@ -17,7 +17,7 @@ pub(super) struct SessionRate(Mutex<BTreeMap<TokenId, (Instant, usize)>>);
 
 impl SessionRate {
     pub(super) fn count(&self, token: &TokenId) -> Result<(), Error> {
-        let mut all = self.0.lock().expect("the lock is not poisoned");
+        let mut all = self.0.lock();
         all.retain(|_, (since, _)| since.elapsed() < RATE_WINDOW);
         let (_, count) = all.entry(token.clone()).or_insert((Instant::now(), 0));
         *count += 1;

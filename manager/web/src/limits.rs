@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use api::{Code, Error};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 /// The largest body of a request, as for gRPC.
@@ -54,7 +55,7 @@ impl<K: Hash + Eq + Clone> Quota<K> {
     }
 
     pub fn take(&self, key: &K) -> Option<Permit<K>> {
-        let mut used = self.used.lock().expect("the lock is not poisoned");
+        let mut used = self.used.lock();
         if used.values().sum::<usize>() >= self.total || used.get(key).is_some_and(|it| *it >= self.each) {
             return None;
         }
@@ -65,7 +66,7 @@ impl<K: Hash + Eq + Clone> Quota<K> {
 
 impl<K: Hash + Eq> Drop for Permit<K> {
     fn drop(&mut self) {
-        let mut used = self.used.lock().expect("the lock is not poisoned");
+        let mut used = self.used.lock();
         match used.get_mut(&self.key) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(used.remove(&self.key)),
@@ -115,7 +116,7 @@ impl LoginAttempts {
     }
 
     fn window_of(&self, address: Option<IpAddr>, now: Instant) -> Arc<Window> {
-        let mut all = self.windows.lock().expect("the lock is not poisoned");
+        let mut all = self.windows.lock();
         all.retain(|_, it| now < it.since + LOGIN_WINDOW);
         let address = address.filter(|_| all.len() < MAX_TRACKED_ADDRESSES || all.contains_key(&address));
         let new = || Window { since: now, remaining: Semaphore::new(MAX_FAILED_LOGINS), failed: 0.into() };

@@ -1,9 +1,10 @@
 //! The routes of the JSON API, read from the `.proto` files.
 
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use http::Method;
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 

@@ -191,7 +191,7 @@ impl Position {
 
 /// Most clients of a watch get the same messages, so the last conversion of each route is reused.
 fn as_json(route: &Route, message: Bytes) -> Result<Bytes, Error> {
-    let last = || route.last_conversion.lock().expect("the lock is not poisoned");
+    let last = || route.last_conversion.lock();
     if let Some((_, json)) = last().as_ref().filter(|(known, _)| *known == message) {
         return Ok(json.clone());
     }
@@ -234,9 +234,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_stops_reading_does_not_block_its_watch_and_is_disconnected() {
         let (messages, receiver) = mpsc::channel::<Bytes>(1);
-        let receiver = std::sync::Arc::new(std::sync::Mutex::new(Some(receiver)));
+        let receiver = std::sync::Arc::new(parking_lot::Mutex::new(Some(receiver)));
         let backend = Backend::new(service_fn(move |_| {
-            let mut receiver = receiver.lock().expect("it is not poisoned").take().expect("one call");
+            let mut receiver = receiver.lock().take().expect("one call");
             let frames =
                 stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(|it| Ok::<_, Status>(Frame::data(it)));
             std::future::ready(Ok(Response::new(Body::new(StreamBody::new(frames)))))

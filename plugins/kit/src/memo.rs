@@ -1,9 +1,9 @@
 //! Values that are remembered for a time.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Above this size the oldest entry is dropped, so that callers cannot fill the memory with keys.
@@ -25,7 +25,7 @@ impl<V: Clone> Memo<V> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, V)>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// The value of a key, unless it has expired.

@@ -1,9 +1,10 @@
 //! Work that may outlive the call that began it. A repeated call joins the work in progress.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Call, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -57,7 +58,7 @@ impl<T: Clone + Send + Sync + 'static> Operations<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Operation<T>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 
     /// Starts `work` unless an operation has this key, and waits for the result. After `until`, the error says that `what`

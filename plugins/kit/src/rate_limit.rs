@@ -3,9 +3,9 @@
 //! Limits differ between accounts and are shared with other tools, so calls are not paced until the provider throttles one. The
 //! limiter then starts from the provider's documented rate, slows down at each further refusal, and speeds up slowly.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Backoff, Class, Error, Shortage};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -64,7 +64,7 @@ impl RateLimiter {
     }
 
     fn pace(&self) -> MutexGuard<'_, Option<Pace>> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pace.lock()
     }
 
     /// Waits for the turn of a call. If that does not come by `until`, the error is [`Shortage::Throttled`] and names `what`.

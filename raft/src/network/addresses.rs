@@ -1,9 +1,10 @@
 //! Where the members are: as the state has it, unless one has been found at another address since.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use model::{NodeId, State};
+use parking_lot::Mutex;
 
 /// Members that are not where the state has them: when all of them have moved, nobody leads, and no state can say so.
 #[derive(Clone, Default)]
@@ -25,7 +26,7 @@ impl Addresses {
     /// The address of a member; `first` is that in the membership.
     pub(crate) fn of(&self, state: &State, node: NodeId, first: &str) -> String {
         let recorded = state.managers.get(&node).map_or(first, |manager| &manager.address);
-        let mut all = self.found.lock().expect("the lock is not poisoned");
+        let mut all = self.found.lock();
         // What the state has had since is newer, also if it comes back to what it was.
         if all.get(&node).is_some_and(|found| found.recorded != recorded) {
             all.remove(&node);
@@ -44,7 +45,7 @@ impl Addresses {
 
     /// A candidate says that it is here. Whether it is has to be seen.
     pub(crate) fn heard(&self, address: &str) {
-        let mut rumours = self.rumours.lock().expect("the lock is not poisoned");
+        let mut rumours = self.rumours.lock();
         if !rumours.iter().any(|it| it == address) {
             rumours.push_back(address.to_owned());
             if rumours.len() > RUMOURS {
@@ -54,25 +55,25 @@ impl Addresses {
     }
 
     pub(crate) fn rumours(&self) -> Vec<String> {
-        self.rumours.lock().expect("the lock is not poisoned").iter().cloned().collect()
+        self.rumours.lock().iter().cloned().collect()
     }
 
     /// Who is called elsewhere than at the address that the state has, and where.
     pub(crate) fn elsewhere(&self) -> Vec<(NodeId, String)> {
-        let all = self.found.lock().expect("the lock is not poisoned");
+        let all = self.found.lock();
         all.iter().map(|(node, found)| (*node, found.address.clone())).collect()
     }
 
     /// A member is not where it was found any more: it is called where the state has it.
     pub(crate) fn lost(&self, node: NodeId) {
-        self.found.lock().expect("the lock is not poisoned").remove(&node);
+        self.found.lock().remove(&node);
     }
 
     /// A member was found here. Only a hint: whoever connects checks who it is.
     pub(crate) fn found(&self, state: &State, node: NodeId, address: &str) {
         let Some(manager) = state.managers.get(&node) else { return };
         let found = Found { recorded: manager.address.clone(), address: address.to_owned() };
-        let mut all = self.found.lock().expect("the lock is not poisoned");
+        let mut all = self.found.lock();
         if found.recorded == address {
             all.remove(&node);
         } else {

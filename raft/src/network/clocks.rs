@@ -2,10 +2,11 @@
 //! decided by it, for no promise relies on clocks.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::NodeId;
+use parking_lot::Mutex;
 
 /// How many replies are remembered: a reply that was late makes a clock look behind, so the one that was least late counts.
 const REMEMBERED: usize = 8;
@@ -25,7 +26,7 @@ impl Clocks {
         if theirs == 0 {
             return;
         }
-        let mut all = self.0.lock().expect("the lock is not poisoned");
+        let mut all = self.0.lock();
         let known = all.entry(node).or_default();
         known.push_back(theirs as i64 - now as i64);
         if known.len() > REMEMBERED {
@@ -35,7 +36,7 @@ impl Clocks {
 
     /// By how many milliseconds the clock of a peer is ahead.
     pub(crate) fn ahead(&self, node: NodeId) -> Option<i64> {
-        let all = self.0.lock().expect("the lock is not poisoned");
+        let all = self.0.lock();
         all.get(&node)?.iter().max().copied()
     }
 }

@@ -5,10 +5,11 @@
 //! every vote for [`Profile::loyalty`] after they last heard from their leader, and the lease is shorter than
 //! that.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::profile::Profile;
@@ -64,7 +65,7 @@ impl Detector {
     }
 
     fn heard(&self) -> MutexGuard<'_, Option<Heard>> {
-        self.heard.lock().expect("the lock is not poisoned")
+        self.heard.lock()
     }
 
     /// For one stream of requests, as long as it is open.

@@ -6,8 +6,8 @@ mod pace;
 use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
+use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::sync::watch;
 use tonic::Status;
@@ -190,7 +191,7 @@ struct PeerLine {
 impl PeerLine {
     fn client(&self) -> Result<PeersClient<Line>, String> {
         let address = self.addresses.of(&self.known.borrow().state, self.node, &self.first);
-        let mut now = self.now.lock().expect("the lock is not poisoned");
+        let mut now = self.now.lock();
         match &*now {
             Some((at, client)) if *at == address => Ok(client.clone()),
             _ => {

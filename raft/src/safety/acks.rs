@@ -5,8 +5,9 @@
 //! (`InflightAppendQueue::drain_acked`). Here a response confirms the request that it answers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
@@ -40,7 +41,7 @@ impl Acks {
     }
 
     fn newest(&self) -> MutexGuard<'_, BTreeMap<u64, Ack>> {
-        self.newest.lock().expect("the lock is not poisoned")
+        self.newest.lock()
     }
 
     /// Whether a majority of every one of these sets of voters, of which `me` is one, followed `me` in
@@ -86,7 +87,7 @@ impl Unanswered {
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<Ack>> {
-        self.sent.lock().expect("the lock is not poisoned")
+        self.sent.lock()
     }
 }
 

@@ -8,11 +8,12 @@
 //! acknowledgement.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::NodeId;
 use model::failpoints::{Protection, is_left_out};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::proto as pb;
@@ -49,7 +50,7 @@ impl Agreed {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.all.lock().expect("the lock is not poisoned")
+        self.all.lock()
     }
 
     /// This leader knows that `commit` is committed, and counts itself as far as its own log is durable.
@@ -89,7 +90,7 @@ impl Agreed {
         }
         // What was agreed to was there before anybody could know it.
         let (agreed, last) = (self.of(self.me), self.last.get());
-        let mut lacks_since = self.lacks_since.lock().expect("the lock is not poisoned");
+        let mut lacks_since = self.lacks_since.lock();
         if last >= agreed {
             *lacks_since = None;
             return Ok(());

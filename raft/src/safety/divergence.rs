@@ -2,10 +2,11 @@
 //! changed log, or a bug in `State::apply` can silently break that.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use model::{GroupState, NodeId, State};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::codec;
 use crate::published::Published;
@@ -76,11 +77,11 @@ pub(crate) fn digest(state: &State) -> Digest {
 
 impl Digests {
     fn kept(&self) -> MutexGuard<'_, BTreeMap<u64, Digest>> {
-        self.kept.lock().expect("the lock is not poisoned")
+        self.kept.lock()
     }
 
     fn of(&self, state: &State) -> Digest {
-        self.hashed.lock().expect("the lock is not poisoned").digest(state)
+        self.hashed.lock().digest(state)
     }
 
     /// Records the state after an entry. `beside` runs the hashing on another thread.

@@ -7,11 +7,12 @@
 //! A process that was cloned with its memory has the same number as the original, and is not detected here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::NodeId;
 use model::failpoints::{Protection, is_left_out};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::proto as pb;
@@ -70,7 +71,7 @@ impl Processes {
         let Some(process) = process.filter(|_| !is_left_out(Protection::OneOfCopies)) else { return Ok(()) };
         let now = Instant::now();
         let started = now.checked_sub(Duration::from_millis(process.runs_ms)).unwrap_or(now);
-        let mut heard = self.heard.lock().expect("the lock is not poisoned");
+        let mut heard = self.heard.lock();
         let fresh = || Pair { youngest: process.number, started, first_heard: now, older: None };
         let pair = heard.entry(node).or_insert_with(fresh);
         if process.number == pair.youngest {
@@ -95,21 +96,21 @@ impl Processes {
         if nodes.is_empty() {
             return;
         }
-        let mut told = self.told.lock().expect("the lock is not poisoned");
+        let mut told = self.told.lock();
         told.retain(|_, at| at.elapsed() < SILENT);
         told.extend(nodes.iter().take(MOST_TOLD).map(|node| (NodeId(*node), Instant::now())));
     }
 
     /// The members as whom this manager hears two processes.
     pub(crate) fn duplicated(&self) -> BTreeSet<NodeId> {
-        let heard = self.heard.lock().expect("the lock is not poisoned");
+        let heard = self.heard.lock();
         let now = Instant::now();
         heard.iter().filter(|(_, pair)| pair.are_two(now)).map(|(node, _)| *node).collect()
     }
 
     /// The same, by any manager that this one hears.
     pub(crate) fn duplicated_anywhere(&self) -> BTreeSet<NodeId> {
-        let told = self.told.lock().expect("the lock is not poisoned");
+        let told = self.told.lock();
         let fresh = told.iter().filter(|(_, at)| at.elapsed() < SILENT).map(|(node, _)| *node);
         fresh.chain(self.duplicated()).collect()
     }

@@ -7,13 +7,14 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, ControlFlow, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::failpoints::{Protection, is_left_out};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use tokio::sync::oneshot;
 
@@ -77,7 +78,7 @@ struct Unwritten(Arc<Mutex<Option<LogId>>>);
 
 impl Unwritten {
     fn lock(&self) -> MutexGuard<'_, Option<LogId>> {
-        self.0.lock().expect("the lock is not poisoned")
+        self.0.lock()
     }
 
     fn take_along(&self, batch: &mut Batch) {
@@ -167,7 +168,7 @@ impl LogStore {
     }
 
     fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().expect("the lock is not poisoned")
+        self.tail.lock()
     }
 
     fn last(&self) -> io::Result<Option<LogId>> {
@@ -316,7 +317,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(*self.vote.lock().expect("the lock is not poisoned"))
+        Ok(*self.vote.lock())
     }
 }
 
@@ -339,7 +340,7 @@ impl RaftLogStorage<Types> for LogStore {
         if !is_left_out(Protection::VoteSync) {
             self.sync().await?;
         }
-        *self.vote.lock().expect("the lock is not poisoned") = Some(*vote);
+        *self.vote.lock() = Some(*vote);
         Ok(())
     }
 

@@ -1,9 +1,9 @@
 //! The person at the terminal, or the program at the other end of a pipe, who answers the questions of scripts.
 
 use std::io::{IsTerminal, Write};
-use std::sync::{Mutex, PoisonError};
 
 use kit::escape;
+use parking_lot::Mutex;
 use playbook::{Caller, Kind, Question};
 use template::Value;
 use tokio::runtime::Handle;
@@ -55,7 +55,7 @@ impl Person {
 
     /// Why a question had no answer, if one had none.
     pub(super) fn failure(&self) -> Option<Failure> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.failure.lock().take()
     }
 
     fn answer(&self, question: &Question) -> Result<Value, Failure> {
@@ -97,7 +97,7 @@ impl Caller for Person {
     fn ask(&self, question: &Question) -> Result<Value, String> {
         self.answer(question).map_err(|failure| {
             let what = failure.what.clone();
-            *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure);
+            *self.failure.lock() = Some(failure);
             what
         })
     }

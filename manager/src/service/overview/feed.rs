@@ -1,8 +1,10 @@
 //! A value that is recomputed while anyone watches it. A slow watcher skips values, and delays no other.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::task;
 use api::Error;
@@ -44,7 +46,7 @@ impl<K: Ord + Clone + Send + 'static, T: Send + Sync + 'static> Feeds<K, T> {
         mut triggers: Triggers,
         mut compute: impl FnMut() -> Result<Arc<T>, Error> + Send + 'static,
     ) -> watch::Receiver<Latest<T>> {
-        let mut all = self.0.lock().expect("the lock is not poisoned");
+        let mut all = self.0.lock();
         if let Some(running) = all.get(&key) {
             return running.subscribe();
         }
@@ -58,7 +60,7 @@ impl<K: Ord + Clone + Send + 'static, T: Send + Sync + 'static> Feeds<K, T> {
                 let computed = tokio::task::spawn_blocking(move || (compute(), compute)).await;
                 {
                     // The lock keeps a new watcher from subscribing to a feed that is ending.
-                    let mut all = feeds.lock().expect("the lock is not poisoned");
+                    let mut all = feeds.lock();
                     match computed {
                         Ok((Ok(value), used)) if !sender.is_closed() => {
                             if !matches!(&*sender.borrow(), Some(Ok(last)) if Arc::ptr_eq(last, &value)) {

@@ -1,12 +1,13 @@
 //! The sizes of each group over time, for the dashboard's plot. It is held in memory only.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::proto::GroupSample;
 use model::status::status;
 use model::{GroupId, State};
+use parking_lot::Mutex;
 use raft::Published;
 use tokio::sync::watch;
 
@@ -20,7 +21,7 @@ pub(super) struct History(Mutex<BTreeMap<GroupId, Vec<GroupSample>>>);
 
 impl History {
     pub(super) fn of(&self, group: &GroupId) -> Vec<GroupSample> {
-        self.0.lock().expect("the lock is not poisoned").get(group).cloned().unwrap_or_default()
+        self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
     /// Samples the groups that have changed, so an idle cluster costs nothing.
@@ -36,7 +37,7 @@ impl History {
                         ready: it.ready as u64,
                         updated: it.updated as u64,
                     });
-                let mut all = self.0.lock().expect("the lock is not poisoned");
+                let mut all = self.0.lock();
                 match sample {
                     Some(sample) => add(all.entry(id.clone()).or_default(), sample),
                     None => drop(all.remove(id)),

@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
 use kit::backend_probe::{CONNECT_TIMEOUT, Probe, Probed, Prober};
 use kit::route_table::{RouteTable, Site};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use spi::Error;
@@ -44,7 +45,7 @@ impl Admission {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().expect("the lock is not poisoned")
+        self.memory.lock()
     }
 
     fn start(&self, probe: Probe) -> Shared<BoxFuture<'static, Probed>> {

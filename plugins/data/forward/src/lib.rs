@@ -1,12 +1,13 @@
 //! Events of other plugins, sent to a URL as they happen: whoever watches there need not reach the sockets of this machine.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use model::{Opaque, PluginName};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Directory, Error, Event, Kind, KindOption, Metadata, NotMade, Plugin, Schema, Setup, http};
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -81,10 +82,6 @@ struct Progress {
 
 type Shared = Arc<Mutex<Progress>>;
 
-fn lock(progress: &Shared) -> MutexGuard<'_, Progress> {
-    progress.lock().expect("nobody panics while holding the numbers")
-}
-
 struct Source {
     plugin: PluginName,
     topic: String,
@@ -102,7 +99,7 @@ impl Source {
                 while let Some((event, data)) = events.next().await {
                     match found.try_send(self.written(event, &data)) {
                         Ok(()) => {}
-                        Err(TrySendError::Full(_)) => lock(&progress).lost += 1,
+                        Err(TrySendError::Full(_)) => progress.lock().lost += 1,
                         Err(TrySendError::Closed(_)) => return,
                     }
                 }
@@ -134,13 +131,13 @@ async fn deliver(to: String, mut events: mpsc::Receiver<Value>, progress: Shared
                 http::send("POST", &to, &headers, body.clone(), http::Trust::System, 0, LONGEST).await;
             let trouble = match answer.map(|it| it.status) {
                 Ok(200..=299) => {
-                    let mut progress = lock(&progress);
+                    let mut progress = progress.lock();
                     (progress.sent, progress.trouble) = (progress.sent + 1, None);
                     break;
                 }
                 // The same would be refused again, unless it was too many or too slow.
                 Ok(status @ 400..=499) if ![408, 425, 429].contains(&status) => {
-                    let mut progress = lock(&progress);
+                    let mut progress = progress.lock();
                     tracing::warn!(to, status, "the receiver rejected an event; dropping it");
                     (progress.lost, progress.trouble) =
                         (progress.lost + 1, Some(format!("rejected with HTTP {status}")));
@@ -150,7 +147,7 @@ async fn deliver(to: String, mut events: mpsc::Receiver<Value>, progress: Shared
                 Err(why) => why,
             };
             tracing::debug!(to, trouble, "sending an event failed; retrying");
-            lock(&progress).trouble = Some(trouble);
+            progress.lock().trouble = Some(trouble);
             tokio::time::sleep(backoff.next_pause()).await;
         }
     }
@@ -165,7 +162,7 @@ impl Metadata for ProgressMetadata {
     }
 
     async fn tree(&self, _: &str) -> Result<Value, Error> {
-        let Progress { sent, lost, trouble } = &*lock(&self.0);
+        let Progress { sent, lost, trouble } = &*self.0.lock();
         Ok(json!({"sent": sent, "lost": lost, "trouble": trouble}))
     }
 }

@@ -2,10 +2,11 @@
 //! or in a file, without a cluster.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use model::draft::{self, Yaml};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Schema, Scripts, Setup, Updatable};
 use template::{Pass, Scope};
@@ -94,13 +95,13 @@ impl Updatable for Values {
     }
 
     async fn tree(&self, _: &str) -> Result<(Value, Option<String>), Error> {
-        let tree = self.tree.lock().expect("nobody panics while holding the values").clone();
+        let tree = self.tree.lock().clone();
         let version = version(&tree);
         Ok((tree, Some(version)))
     }
 
     async fn store(&self, _: &str, proposed: &Value, expected: &str) -> Result<bool, Error> {
-        let mut tree = self.tree.lock().expect("nobody panics while holding the values");
+        let mut tree = self.tree.lock();
         if version(&tree) != expected {
             return Ok(false);
         }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kit::memo::Memo;
+use parking_lot::Mutex;
 use spi::{Class, Context, Error};
 
 use crate::add_ons::memory::AddOnMemory;

@@ -41,7 +41,7 @@ impl Cluster<'_> {
             && is_label(ZONE_LABEL, &machine.zone)
             && !node.labels().contains_key(ZONE_LABEL)
         {
-            let mut all = self.shared.missing_zones.lock().expect("the lock is not poisoned");
+            let mut all = self.shared.missing_zones.lock();
             all.entry(self.properties.cluster.clone())
                 .or_default()
                 .insert(machine.node.clone(), machine.zone.clone());
@@ -49,12 +49,7 @@ impl Cluster<'_> {
     }
 
     pub(crate) async fn label_zones(&self) -> Result<(), String> {
-        let missing = self
-            .shared
-            .missing_zones
-            .lock()
-            .expect("the lock is not poisoned")
-            .remove(&self.properties.cluster);
+        let missing = self.shared.missing_zones.lock().remove(&self.properties.cluster);
         for (node, zone) in missing.into_iter().flatten().take(MAX_LABELLED_PER_REVIEW) {
             self.api().await?.patch_node(&node, json!({"metadata": {"labels": {ZONE_LABEL: zone}}})).await?;
         }

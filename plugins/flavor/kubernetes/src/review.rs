@@ -238,7 +238,7 @@ impl Cluster<'_> {
         let suspects =
             membership.0.iter().filter(|it| it.is_learner || it.trouble.is_some() && !is_wanted(it));
         let abandoned = {
-            let mut all = self.shared.suspects.lock().expect("the lock is not poisoned");
+            let mut all = self.shared.suspects.lock();
             let since = all.entry(self.properties.cluster.clone()).or_default();
             *since =
                 suspects.map(|it| (it.id, since.get(&it.id).copied().unwrap_or_else(Instant::now))).collect();

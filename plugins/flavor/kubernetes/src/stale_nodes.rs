@@ -4,11 +4,11 @@
 //! kubelet does not register again by itself, and some storage controllers delete the volumes of a deleted Node.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::ApiServer;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select_all};
@@ -17,6 +17,7 @@ use kube::client::Body;
 use kube::runtime::reflector::{self, Lookup, Store};
 use kube::runtime::watcher::{self, Config, Event};
 use kube::{Api, Client, Resource};
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -37,7 +38,7 @@ const MAX_AGE: Duration = Duration::from_secs(CLIENT_LIFETIME.as_secs() / 2);
 const MIN_LIST_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// What a store retains of an object. Whole pods would take many times the memory.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +13,7 @@ use bollard::query_parameters::{
     DeleteNodeOptionsBuilder, InspectNetworkOptions, ListServicesOptions, ListTasksOptionsBuilder,
     ListVolumesOptions, UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
 };
+use parking_lot::Mutex;
 
 use crate::address::Address;
 use crate::convert::{self, Place};
@@ -48,7 +48,7 @@ impl Remote {
 
     /// The client, once the engine has said which version it speaks.
     async fn docker(&self) -> Result<Docker, Trouble> {
-        if let Some(docker) = self.connected.lock().expect("nobody panics while holding this").clone() {
+        if let Some(docker) = self.connected.lock().clone() {
             return Ok(docker);
         }
         let docker = connect(&self.address).map_err(|why| match self.address {
@@ -64,7 +64,7 @@ impl Remote {
                 self.address, spoken.major_version, spoken.minor_version, OLDEST.0, OLDEST.1
             )));
         }
-        *self.connected.lock().expect("nobody panics while holding this") = Some(docker.clone());
+        *self.connected.lock() = Some(docker.clone());
         Ok(docker)
     }
 
@@ -80,7 +80,7 @@ impl Remote {
         });
         if let Err(Trouble::Unreachable(_)) = answer {
             // Another version may be there when it is back.
-            *self.connected.lock().expect("nobody panics while holding this") = None;
+            *self.connected.lock() = None;
         }
         answer
     }

@@ -10,7 +10,7 @@
 //!
 //! Of a node that is down, it is unknown what it still runs. That ends with its machine, and is not waited for.
 
-use std::sync::Mutex as Now;
+use parking_lot::Mutex as Now;
 use std::time::Duration;
 
 use spi::{Class, Error, Finding};
@@ -98,7 +98,7 @@ impl<'a> Drain<'a> {
                     return Ok(());
                 }
                 if is_over {
-                    let waits_for = self.waits_for.lock().expect("nobody panics while holding this").clone();
+                    let waits_for = self.waits_for.lock().clone();
                     return Err(Error::new(
                         Class::Conflict,
                         format!("swarm: {waits_for}, and the drain timeout has passed"),
@@ -168,7 +168,7 @@ impl<'a> Drain<'a> {
         match tokio::time::timeout(CALL, work).await {
             Ok(ended) => ended,
             Err(_) => {
-                let waits_for = self.waits_for.lock().expect("nobody panics while holding this").clone();
+                let waits_for = self.waits_for.lock().clone();
                 Err(Error::unsure(format!(
                     "swarm: {waits_for}; the operation continues when the call is retried"
                 )))
@@ -361,7 +361,7 @@ impl<'a> Drain<'a> {
     }
 
     async fn pause(&self, waits_for: String) {
-        *self.waits_for.lock().expect("nobody panics while holding this") = waits_for;
+        *self.waits_for.lock() = waits_for;
         tokio::time::sleep(PAUSE).await;
     }
 }

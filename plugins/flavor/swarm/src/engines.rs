@@ -1,10 +1,11 @@
 //! What the plugin remembers about each engine that a group names, and the cleanup of the nodes of lost machines.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Description, tags};
+use parking_lot::Mutex;
 use spi::Error;
 use tokio::time::Instant;
 
@@ -69,7 +70,7 @@ impl Engines {
     /// The engine that these properties name.
     pub(crate) fn of(&self, properties: &Properties) -> Result<Arc<Known>, Error> {
         let address = properties.engine.as_ref().unwrap_or(&self.config.engine);
-        let mut known = self.known.lock().expect("nobody panics while holding this");
+        let mut known = self.known.lock();
         if let Some(found) = known.get(address) {
             return Ok(Arc::clone(found));
         }
@@ -85,7 +86,7 @@ impl Engines {
     #[cfg(test)]
     pub(crate) fn insert(&self, engine: Arc<dyn Engine>) {
         let made = Arc::new(Known::new(engine));
-        self.known.lock().expect("nobody panics while holding this").insert(self.config.engine.clone(), made);
+        self.known.lock().insert(self.config.engine.clone(), made);
     }
 }
 
@@ -107,7 +108,7 @@ impl Known {
     /// Whether the node of an instance is in the Swarm, or was when somebody asked before.
     pub(crate) fn has_joined(&self, who: &Who, nodes: &[Node]) -> bool {
         let Who::Link(link) = who else { return false };
-        let mut joined = self.joined.lock().expect("nobody panics while holding this");
+        let mut joined = self.joined.lock();
         if !who.among(nodes).is_empty() {
             if joined.len() >= MOST_JOINED {
                 joined.clear();
@@ -150,7 +151,7 @@ impl Known {
         let never_came = |it: &Node| it.hostname.is_empty() && it.labels.is_empty() && it.manager.is_none();
         let is_left = |it: &&Node| it.state == State::Down && (was_there(it) || never_came(it));
         for node in nodes.iter().filter(is_left) {
-            let mut lost = self.lost.lock().expect("nobody panics while holding this");
+            let mut lost = self.lost.lock();
             let known = lost.entry(node.id.clone()).or_insert(Lost { since: Instant::now(), tried: None });
             // Whoever has a successor in the Swarm does not come back, and each dead manager costs its quorum something.
             let is_due = match known.tried {
@@ -166,7 +167,7 @@ impl Known {
                 let drain = Drain::new(&*known.engine, patience, &known.demotion);
                 match drain.run(&Who::Node(node.clone())).await {
                     Ok(()) => {
-                        known.lost.lock().expect("nobody panics while holding this").remove(&node);
+                        known.lost.lock().remove(&node);
                         tracing::info!(node, "the node of a lost machine was removed from the Swarm");
                     }
                     Err(error) => {

@@ -4,8 +4,8 @@
 //! replaced, is refused by the Swarm, and its group replaces it.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::engine::Role;
@@ -21,7 +21,7 @@ pub(crate) struct Issued(Mutex<BTreeMap<String, (Token, Instant)>>);
 impl Issued {
     /// A machine has got this token.
     pub(crate) fn given(&self, link: &str, token: Token) {
-        let mut all = self.0.lock().expect("nobody panics while holding this");
+        let mut all = self.0.lock();
         // Who has not joined by now never will.
         all.retain(|_, (_, given)| given.elapsed() < JOINS_WITHIN);
         all.insert(link.to_owned(), (token, Instant::now()));
@@ -30,7 +30,7 @@ impl Issued {
     /// The token that this machine has joined with, if nobody else is still to use it. It is told until it is
     /// [replaced](Self::replaced).
     pub(crate) fn used_up(&self, link: &str) -> Option<Token> {
-        let mut all = self.0.lock().expect("nobody panics while holding this");
+        let mut all = self.0.lock();
         let token = all.get(link)?.0.clone();
         let others = all.iter().filter(|(other, (its, given))| {
             *other != link && *its == token && given.elapsed() < JOINS_WITHIN
@@ -44,7 +44,7 @@ impl Issued {
 
     /// A token was replaced, after this machine had joined with it.
     pub(crate) fn replaced(&self, link: &str) {
-        self.0.lock().expect("nobody panics while holding this").remove(link);
+        self.0.lock().remove(link);
     }
 }
 

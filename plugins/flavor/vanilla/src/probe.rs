@@ -1,11 +1,11 @@
 //! Health probes of instances, and the grace period after the first probe.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use kit::process::{RunError, Runner};
 use model::{Description, Health, InstanceId};
+use parking_lot::Mutex;
 use spi::Verdict;
 use spi::http::{self, Trust};
 use tokio::net::TcpStream;
@@ -166,7 +166,7 @@ const REMEMBERED: usize = 200_000;
 
 impl Watch {
     pub(crate) fn judge(&self, id: &InstanceId, result: Result<(), Failure>, grace: Duration) -> Verdict {
-        let mut first = self.first.lock().expect("nobody panics while holding the watch");
+        let mut first = self.first.lock();
         if first.len() > REMEMBERED {
             first.retain(|_, since| since.elapsed() < LONGEST_GRACE);
         }
@@ -182,7 +182,7 @@ impl Watch {
     }
 
     pub(crate) fn forget(&self, id: &InstanceId) {
-        self.first.lock().expect("nobody panics while holding the watch").remove(id);
+        self.first.lock().remove(id);
     }
 }
 

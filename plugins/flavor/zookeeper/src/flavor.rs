@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use model::tags::{self, Tags};
 use model::{Allocation, Description, Health, InstanceId, Opaque};
+use parking_lot::Mutex;
 use spi::{Class, Error, Flavors, Index, InstanceSpec, Verdict};
 
 use crate::ensemble::{Ensemble, Server};
@@ -82,7 +83,7 @@ impl Members {
     async fn ensemble(&self, of: IpAddr, change: Option<(&str, Change)>) -> Result<Arc<Ensemble>, Trouble> {
         let ensemble = session::ensemble(SocketAddr::new(of, self.port), change).await?;
         let ensemble = Arc::new(ensemble);
-        let mut known = self.known.lock().expect("nobody panics while holding this");
+        let mut known = self.known.lock();
         for server in &ensemble.servers {
             known.insert(server.address, Arc::clone(&ensemble));
         }
@@ -91,7 +92,7 @@ impl Members {
 
     /// The ensemble that a member belonged to when it was asked last.
     fn known(&self, address: IpAddr) -> Option<Arc<Ensemble>> {
-        self.known.lock().expect("nobody panics while holding this").get(&address).cloned()
+        self.known.lock().get(&address).cloned()
     }
 
     /// The ensemble that runs at some of these addresses.
@@ -105,7 +106,7 @@ impl Members {
     /// Whether a machine may begin an ensemble with the others: where one that had data came back without it, too few
     /// could decide too early.
     fn may_begin(&self, address: IpAddr, answers: &[(IpAddr, Answer)], tags: &Tags) -> Result<(), Error> {
-        let mut waiting = self.waiting.lock().expect("nobody panics while holding this");
+        let mut waiting = self.waiting.lock();
         let was_there = tags.get(tags::GENERATION).is_some_and(|it| it != "1");
         // One that does not answer may be rebooting, with data that nobody else has.
         if was_there && !answers.is_empty() {
@@ -134,7 +135,7 @@ impl Members {
             self.may_begin(address, &answers, tags)?;
         }
         // At its next loss it waits as long again.
-        self.waiting.lock().expect("nobody panics while holding this").remove(&address);
+        self.waiting.lock().remove(&address);
         let is_first = running.is_none();
         let ensemble = running.unwrap_or_else(|| Arc::new(Ensemble { servers: Vec::new(), is_fixed: false }));
         if !is_first && ensemble.at(address).is_none() && (properties.password.is_none() || ensemble.is_fixed)
@@ -172,8 +173,7 @@ impl Members {
     async fn join(&self, properties: &Properties, instance: &Description, address: IpAddr) -> Verdict {
         let ill = |message: String| Verdict::new(Health::Unhealthy, message);
         let has_vote = |ensemble: &Ensemble| ensemble.voters().any(|it| it == address);
-        let (votes, removals) =
-            (|| self.votes.lock().expect("the lock is not poisoned"), self.removals.load(Ordering::SeqCst));
+        let (votes, removals) = (|| self.votes.lock(), self.removals.load(Ordering::SeqCst));
         if votes().get(&address).is_some_and(|(id, since, after)| {
             *id == instance.id && *after == removals && since.elapsed() < BELIEVED
         }) {
@@ -277,7 +277,7 @@ impl Members {
             self.removals.fetch_add(1, Ordering::SeqCst);
             match removed {
                 Ok(()) => {
-                    self.known.lock().expect("nobody panics while holding this").remove(&address);
+                    self.known.lock().remove(&address);
                     return Ok(());
                 }
                 // Docker's InfraKit made its leader: it keeps its vote, and its successor has it.

@@ -2,7 +2,7 @@
 //! permissions `elasticloadbalancing`, so the newer one is called `elbv2` here.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use aws_session::{Session, Sessions};
@@ -11,6 +11,7 @@ use aws_sigv4::sign::v4::SigningParams;
 use kit::http::{self, Bytes, Request};
 use kit::memo::Memo;
 use kit::rate_limit::RateLimiter;
+use parking_lot::Mutex;
 use serde_json::Value;
 use spi::{Class, Error, Shortage};
 use tokio::time::{Instant, timeout_at};
@@ -155,7 +156,7 @@ impl Api {
             action if is_read(action) => 10.0,
             _ => 5.0,
         };
-        let mut limiters = self.limiters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limiters = self.limiters.lock();
         limiters.entry(operation).or_insert_with(|| Arc::new(RateLimiter::new(rate))).clone()
     }
 

@@ -10,7 +10,7 @@ mod properties;
 mod refusals;
 mod volumes;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use kit::memo::Memo;
 use kit::operations::{self, CALL_TIMEOUT};
 use model::tags::Tags;
 use model::{Description, InstanceId, Opaque};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Call, Creation, Error, Events, InstanceSpec, Instances, LogChunk};
 use tokio::time::Instant;

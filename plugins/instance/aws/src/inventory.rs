@@ -1,7 +1,7 @@
 //! The shared listing of one kind of resource, and what AWS's eventual consistency adds to it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,6 +10,7 @@ use kit::listing::{Freshness, state};
 use model::plugin::PluginClass;
 use model::tags::Tags;
 use model::{Description, InstanceId, RunStatus};
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Call, Promised, Promises};
 use tokio::time::Instant;
 
@@ -27,7 +28,7 @@ impl Inventory {
     }
 
     fn settles_at(&self) -> MutexGuard<'_, BTreeMap<InstanceId, Instant>> {
-        self.settles_at.lock().unwrap_or_else(PoisonError::into_inner)
+        self.settles_at.lock()
     }
 
     /// The resource is known to be gone, however new it was.

@@ -1,6 +1,5 @@
 //! The way to the engine, and single calls to it, with classified errors.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -10,6 +9,7 @@ use bollard::query_parameters::{
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use spi::{Class, Error};
 
 use crate::archive::{self, File, Tail};
@@ -36,7 +36,7 @@ impl Engine {
 
     /// The client, once the engine has said which version it speaks.
     pub(crate) async fn docker(&self) -> Result<Docker, Error> {
-        let known = self.connected.lock().expect("nobody panics while holding this").clone();
+        let known = self.connected.lock().clone();
         if let Some(docker) = known {
             return Ok(docker);
         }
@@ -53,13 +53,13 @@ impl Engine {
             Ok(Err(fault)) => return Err(absent(message(&fault))),
             Err(_) => return Err(absent(format!("no response within {GREETING:?}"))),
         };
-        *self.connected.lock().expect("nobody panics while holding this") = Some(docker.clone());
+        *self.connected.lock() = Some(docker.clone());
         Ok(docker)
     }
 
     /// Asks for the version again at the next call: another engine may be there.
     pub(crate) fn forget(&self) {
-        *self.connected.lock().expect("nobody panics while holding this") = None;
+        *self.connected.lock() = None;
     }
 
     fn connect(&self) -> Result<Docker, Fault> {

@@ -1,10 +1,10 @@
 //! Who is being made: attempts that this process has not ended.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::tags::Tags;
+use parking_lot::Mutex;
 
 /// The label of a container with the attempt that makes it.
 pub(crate) const ATTEMPT: &str = "infrakit.attempt";
@@ -22,13 +22,13 @@ impl Attempts {
         // The time tells it from the attempts of an earlier process.
         let now = jiff::Timestamp::now().as_microsecond();
         let name = format!("{now:x}-{:x}", self.begun.fetch_add(1, Ordering::Relaxed));
-        self.open.lock().expect("nobody panics while holding this").insert(name.clone());
+        self.open.lock().insert(name.clone());
         Attempt { all: self, name }
     }
 
     /// Whether the container with these tags is being made.
     pub(crate) fn has(&self, tags: &Tags) -> bool {
-        let open = self.open.lock().expect("nobody panics while holding this");
+        let open = self.open.lock();
         tags.get(ATTEMPT).is_some_and(|name| open.contains(name))
     }
 }
@@ -41,8 +41,6 @@ pub(crate) struct Attempt<'a> {
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        if let Ok(mut open) = self.all.open.lock() {
-            open.remove(&self.name);
-        }
+        self.all.open.lock().remove(&self.name);
     }
 }

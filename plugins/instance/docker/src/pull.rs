@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -10,6 +9,7 @@ use bollard::auth::DockerCredentials;
 use bollard::models::CreateImageInfo;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use spi::{Class, Error};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -75,7 +75,7 @@ impl Pulls {
 
     /// The pull that runs or has just failed, or a new one.
     fn join(&self, docker: &Docker, image: &str) -> watch::Receiver<Step> {
-        let mut known = self.known.lock().expect("nobody panics while holding this");
+        let mut known = self.known.lock();
         let before = known.get(image);
         if let Some(pull) = before.filter(|pull| *pull.borrow() != Step::Done) {
             return pull.clone();
@@ -100,7 +100,7 @@ impl Pulls {
     }
 
     fn forget(&self, image: &str, pull: &watch::Receiver<Step>) {
-        let mut known = self.known.lock().expect("nobody panics while holding this");
+        let mut known = self.known.lock();
         if known.get(image).is_some_and(|known| known.same_channel(pull)) {
             known.remove(image);
         }

@@ -12,12 +12,12 @@
 //! A running container whose Init runs is Starting; one whose Init failed is Failed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::{ContainerState, ContainerSummary, ContainerSummaryStateEnum as Status};
 use model::{InstanceState, RunStatus, Timestamp};
+use parking_lot::Mutex;
 use spi::Error;
 use tokio::time::Instant;
 
@@ -139,8 +139,8 @@ struct Known {
 }
 
 impl States {
-    fn known(&self) -> std::sync::MutexGuard<'_, Known> {
-        self.0.lock().expect("nobody panics while holding this")
+    fn known(&self) -> parking_lot::MutexGuard<'_, Known> {
+        self.0.lock()
     }
 
     /// The state of a listed container. Only one that does not run, or whose Init has not ended as far as

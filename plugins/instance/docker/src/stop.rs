@@ -2,12 +2,13 @@
 //! than a call, so the work continues in the background, and a repeated call joins it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::{RestartContainerOptionsBuilder, StopContainerOptionsBuilder};
 use model::tags::Tags;
+use parking_lot::Mutex;
 use spi::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -66,7 +67,7 @@ impl Stops {
         key: String,
         work: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) -> watch::Receiver<Outcome> {
-        let mut running = self.0.lock().expect("nobody panics while holding this");
+        let mut running = self.0.lock();
         if let Some(known) = running.get(&key) {
             return known.clone();
         }
@@ -76,7 +77,7 @@ impl Stops {
         // It ends by the time that the container has to stop.
         tokio::spawn(async move {
             let ended = work.await;
-            running.lock().expect("nobody panics while holding this").remove(&key);
+            running.lock().remove(&key);
             told.send_replace(Some(ended));
         });
         outcome

@@ -4,12 +4,13 @@
 //! an instance is named after its token, so a repeated token finds its file without reading it.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit::state::{self, failed};
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, InstanceState, Opaque, RunStatus};
+use parking_lot::Mutex;
 use spi::{Call, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 
 /// The kind of this plugin.
@@ -98,7 +99,7 @@ impl Instances for Files {
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let _alone = self.making.lock().expect("nobody panics while making a file");
+        let _alone = self.making.lock();
         let id = spec.name(call);
         if self.path(&id)?.symlink_metadata().is_ok() {
             return Ok(id);

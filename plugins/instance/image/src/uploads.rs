@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bucket::{Bucket, MAX_FILE_SIZE};
@@ -15,6 +15,7 @@ use images::{Disk, Images};
 use kit::memo::Memo;
 use model::Opaque;
 use model::tags::Tags;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::task::JoinHandle;
@@ -51,7 +52,7 @@ fn file_key(id: &str, name: &str) -> String {
 
 impl Uploads {
     fn running(&self) -> MutexGuard<'_, Running> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 
     fn machine(&self, id: &str, record: Value) -> Machine {

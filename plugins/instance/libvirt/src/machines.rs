@@ -9,13 +9,14 @@ mod domain;
 mod host;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use images::{Image, Images};
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
+use parking_lot::Mutex;
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances, NotMade, Plugin, Setup};
 use virt::connect::Connect;
@@ -70,14 +71,14 @@ struct Turn<'a>(&'a Making, &'a InstanceId);
 impl<'a> Turn<'a> {
     /// None while somebody else makes it.
     fn of(making: &'a Making, id: &'a InstanceId) -> Option<Self> {
-        let is_first = making.lock().expect("nobody panics while holding this").insert(id.clone());
+        let is_first = making.lock().insert(id.clone());
         is_first.then_some(Self(making, id))
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.lock().expect("nobody panics while holding this").remove(self.1);
+        self.0.lock().remove(self.1);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The calls of the MAAS API.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cloud::json::{strings, text};
@@ -13,6 +13,7 @@ use cloud::{
 };
 use kit::memo::Memo;
 use model::tags::{self, Tags};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::time::{Instant, sleep};
@@ -127,12 +128,12 @@ impl Machines {
 
     fn watch(&self, id: String) {
         let (api, watched) = (Arc::clone(&self.api), Arc::clone(&self.watched));
-        if self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone()) {
+        if self.watched.lock().insert(id.clone()) {
             tokio::spawn(async move {
                 if let Err(error) = release_if_abandoned(&api, &id).await {
                     tracing::debug!(id, %error, "cannot check an allocation; the next listing tries again");
                 }
-                watched.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+                watched.lock().remove(&id);
             });
         }
     }

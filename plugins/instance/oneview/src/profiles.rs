@@ -1,7 +1,6 @@
 //! The calls of the OneView API.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use cloud::json::text;
@@ -11,6 +10,7 @@ use cloud::{Api, Created, Dialect, Machine, Order, Phase, Power, Progress, Prope
 use cloud::{async_trait, refused, require, segment, unless_missing};
 use kit::memo::Memo;
 use model::tags::Tags;
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -204,7 +204,7 @@ impl Profiles {
         let start = order.pick(free.len());
         free.rotate_left(start);
         // A server is offered until its profile's task has claimed it, and again after that profile has failed.
-        let mut chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut chosen = self.chosen.lock();
         let uris = free.iter().map(|it| text(&it["serverHardwareUri"]));
         let uri = uris.min_by_key(|it| chosen.get(it).copied()).ok_or_else(none)?;
         chosen.insert(uri.clone(), Instant::now());

@@ -1,6 +1,6 @@
 //! Calls Nova, and classifies its errors.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use cloud::auth::unavailable;
@@ -8,6 +8,7 @@ use cloud::json::items;
 use cloud::settings::variable;
 use cloud::{Api, Dialect, Reply, Request, Settings, paging};
 use kit::http;
+use parking_lot::Mutex;
 use spi::Error;
 
 use crate::config::Cloud;
@@ -61,7 +62,7 @@ impl Nova {
     }
 
     fn api(&self) -> Result<Arc<Api>, Error> {
-        let mut current = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.connection.lock();
         let connection = match current.take() {
             Some(old) if old.read_at.elapsed() < RELOAD_INTERVAL => old,
             // A file that is being rewritten must not end a working session.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use kit::state;
 use model::tags::Tags;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use spi::Error;
 
@@ -66,12 +66,12 @@ impl Claims {
     }
 
     pub(crate) fn read<T>(&self, reader: impl FnOnce(&ByMachine) -> T) -> T {
-        reader(&self.all.lock().unwrap_or_else(PoisonError::into_inner))
+        reader(&self.all.lock())
     }
 
     /// Makes a change, which is on disk before any other caller sees it.
     pub(crate) fn change<T>(&self, editor: impl FnOnce(&mut ByMachine) -> T) -> Result<T, Error> {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock();
         let mut changed = all.clone();
         let result = editor(&mut changed);
         if changed != *all {

@@ -1,10 +1,10 @@
 //! Remembers which choice has accepted a creation, and where it has failed. No listing may show either for minutes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use model::limits::MOST_OPEN_IN_CLUSTER;
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Error, since_boot};
 
 /// By token. An open creation is polled, so the records that are dropped first are those of creations that have ended.
@@ -21,7 +21,7 @@ pub(crate) struct CreationRecord {
 
 impl Creations {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, CreationRecord>> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.0.lock()
     }
 
     pub(crate) fn get(&self, token: &str) -> Option<CreationRecord> {

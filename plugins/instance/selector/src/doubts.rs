@@ -1,10 +1,10 @@
 //! Tiers that may have created an instance without saying so, by the token of the call.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use model::limits::LONGEST_CALL;
+use parking_lot::Mutex;
 
 /// How many tokens are remembered: as many as one group may have open. One that is forgotten begins with the first tier.
 const MOST: usize = model::limits::MOST_OPEN;
@@ -14,8 +14,8 @@ const MOST: usize = model::limits::MOST_OPEN;
 pub(crate) struct Doubts(Mutex<BTreeMap<String, BTreeMap<usize, Duration>>>);
 
 impl Doubts {
-    fn all(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, BTreeMap<usize, Duration>>> {
-        self.0.lock().expect("nobody panics while holding this")
+    fn all(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, BTreeMap<usize, Duration>>> {
+        self.0.lock()
     }
 
     /// The tiers to try for a token that no choice lists.

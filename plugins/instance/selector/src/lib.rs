@@ -19,8 +19,9 @@ mod reconfigure;
 mod selector;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use spi::{Directory, Kind, KindOption, NotMade, Plugin, Schema};
 
 use choices::Choices;

@@ -1,10 +1,11 @@
 //! Remembers which choices do not answer, so that a zone that hangs does not slow down every call for the other zones.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::PluginName;
+use parking_lot::{Mutex, MutexGuard};
 use spi::Error;
 
 /// How long a caller waits for a choice that was down. The call continues in the background, and ends the outage if it succeeds.
@@ -21,7 +22,7 @@ struct Outage {
 
 impl Outages {
     fn all(&self) -> MutexGuard<'_, BTreeMap<PluginName, Outage>> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.0.lock()
     }
 
     /// The error of the choice's last listing, if that listing failed.

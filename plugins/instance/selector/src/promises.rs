@@ -1,7 +1,6 @@
 //! What a selector promises: never more than the worst of its choices.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,6 +8,7 @@ use futures_util::future::join_all;
 use model::limits::LISTINGS_LAG;
 use model::plugin::PluginClass;
 use model::{Millis, PluginName};
+use parking_lot::Mutex;
 use spi::{Call, Directory, Error, Hello, Promised, Promises};
 
 use crate::options::Rule;
@@ -40,14 +40,14 @@ impl Behind {
 
     /// The latest handshake of a choice.
     pub(crate) fn last(&self, choice: &PluginName) -> Option<Hello> {
-        self.handshakes.lock().expect("the lock is not poisoned").get(choice).cloned()
+        self.handshakes.lock().get(choice).cloned()
     }
 
     /// Shakes hands with a choice, which hears who leads. One that does not answer promises what it did before.
     async fn ask(&self, choice: &PluginName, call: &Call) -> Promised {
         let hello = async { self.directory.find(choice)?.client().hello_as(call).await };
         if let Ok::<_, Error>(hello) = hello.await {
-            self.handshakes.lock().expect("the lock is not poisoned").insert(choice.clone(), hello);
+            self.handshakes.lock().insert(choice.clone(), hello);
         }
         self.last(choice).map_or(NOTHING, |hello| Promised {
             class: hello.class_of(choice.subtype()),

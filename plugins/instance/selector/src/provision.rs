@@ -1,11 +1,11 @@
 //! Creates an instance: in the choice that has it already, or else in the one that the rule says.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use model::ids::OF_CHOICE;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, PluginName};
+use parking_lot::MutexGuard;
 use spi::{
     Call, Class, Creation, Error, InstanceSpec, Instances, Placement, Shortage, interface, since_boot,
 };
@@ -57,7 +57,7 @@ impl Drop for Counted<'_> {
 
 impl Selector {
     fn under_way(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.under_way.lock().expect("nobody panics while counting")
+        self.under_way.lock()
     }
 
     pub(crate) async fn create(

@@ -1,12 +1,13 @@
 //! One selector: validates, lists and changes instances by its choices.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use model::ids::OF_CHOICE;
 use model::tags::Tags;
 use model::{Description, InstanceId, Opaque, Problem};
+use parking_lot::Mutex;
 use spi::{Call, Changes, Class, Creation, Error, InstanceSpec, Instances, LogChunk, PartialListing};
 use tokio::task::JoinSet;
 

@@ -1,10 +1,10 @@
 //! Load balancers that remember what they are told, in memory.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard};
 
 use async_trait::async_trait;
 use model::InstanceId;
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Class, Error, HealthCheck, LoadBalancer, Route};
 
 /// Their names, as in Docker's InfraKit.
@@ -27,7 +27,7 @@ impl Balancer {
     }
 
     fn has(&self) -> MutexGuard<'_, Has> {
-        self.has.lock().expect("nobody panics while holding it")
+        self.has.lock()
     }
 }
 

@@ -9,12 +9,13 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use spi::{
     Call, Changes, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade,
@@ -192,7 +193,7 @@ async fn publish_states(kind: String, states: States, store: Weak<Mutex<Store>>,
         tokio::time::sleep(States::EVERY).await;
         let Some(store) = store.upgrade() else { return };
         let now = states.all();
-        let store = store.lock().expect("nobody panics while holding the store");
+        let store = store.lock();
         let either: BTreeSet<&InstanceId> = before.keys().chain(now.keys()).collect();
         for id in either.into_iter().filter(|id| before.get(*id) != now.get(*id) && store.has(id)) {
             events.publish(event(&kind, "changed", id));
@@ -221,8 +222,8 @@ struct Wishes {
 }
 
 impl Simulator {
-    fn store(&self) -> std::sync::MutexGuard<'_, Store> {
-        self.store.lock().expect("nobody panics while holding the store")
+    fn store(&self) -> parking_lot::MutexGuard<'_, Store> {
+        self.store.lock()
     }
 
     fn publish(&self, what: &str, id: &InstanceId) {
@@ -231,7 +232,7 @@ impl Simulator {
 
     /// Appends a call and its outcome to the history.
     fn record(&self, call: &str, id: &str, tags: &Tags, outcome: &str) {
-        let mut history = self.history.lock().expect("nobody panics while holding the history");
+        let mut history = self.history.lock();
         let Some(file) = history.as_mut() else { return };
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let tag = |name: &str| tags.get(name).map_or("", String::as_str);

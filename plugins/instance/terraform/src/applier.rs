@@ -12,11 +12,12 @@ mod settle;
 mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit::operations::Operations;
 use model::InstanceId;
+use parking_lot::Mutex;
 use spi::{Class, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -122,7 +123,7 @@ impl Applier {
 
     /// Has the provider of a machine get its tags.
     pub(crate) fn label(&self, id: &InstanceId) {
-        self.labelled.lock().expect("nobody panics while holding this").insert(id.clone());
+        self.labelled.lock().insert(id.clone());
         self.wake();
     }
 
@@ -146,16 +147,16 @@ impl Applier {
 
     /// Why it was not made, or not destroyed.
     pub(crate) fn refusal(&self, id: &InstanceId) -> Option<Error> {
-        self.refused.lock().expect("nobody panics while holding this").get(id).cloned()
+        self.refused.lock().get(id).cloned()
     }
 
     pub(crate) fn forgive(&self, id: &InstanceId) {
-        self.refused.lock().expect("nobody panics while holding this").remove(id);
+        self.refused.lock().remove(id);
     }
 
     fn refuse(&self, id: &InstanceId, error: Error) {
         log_failure(&format!("failed to create or destroy {id}"), &error);
-        let mut refused = self.refused.lock().expect("nobody panics while holding this");
+        let mut refused = self.refused.lock();
         if refused.len() >= MOST_REFUSED {
             refused.clear();
         }
@@ -286,7 +287,7 @@ impl Applier {
 
     /// Gives providers the tags that have changed. They are in the files anyway, so nobody waits for it.
     async fn relabel(&self, turn: &mut Turn, state: &State) -> Result<(), Error> {
-        let labelled = std::mem::take(&mut *self.labelled.lock().expect("nobody panics while holding this"));
+        let labelled = std::mem::take(&mut *self.labelled.lock());
         let mut targets = BTreeSet::new();
         for id in labelled {
             let entry = self.directory.find(&id)?;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use kit::process::Runner;
 use kit::state;
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -214,7 +215,7 @@ impl Machines {
     }
 
     fn forget(&self, id: &InstanceId) {
-        self.states.lock().expect("nobody panics while holding the states").remove(id);
+        self.states.lock().remove(id);
     }
 
     /// Removes the files of a machine whose destruction has outlasted its call. What fails is tried at the next look.
@@ -250,7 +251,7 @@ impl Machines {
                     (words.next() == Some("state")).then(|| words.next()).flatten()
                 });
                 if let Some(state) = state.filter(|_| which() == asked_about) {
-                    let mut states = self.states.lock().expect("nobody panics while holding the states");
+                    let mut states = self.states.lock();
                     states.insert(machine.id, state.to_owned());
                 }
             }
@@ -260,8 +261,7 @@ impl Machines {
 
     /// How it is; none if it is not there. Whoever is listed counts as made: what is still being made is not, for it may fail.
     fn state(&self, machine: &Machine) -> Result<Option<(RunStatus, String)>, Error> {
-        let known =
-            self.states.lock().expect("nobody panics while holding the states").get(&machine.id).cloned();
+        let known = self.states.lock().get(&machine.id).cloned();
         Ok(Some(match machine.making()? {
             Progress::NotBegun | Progress::UnderWay | Progress::Failed(_) => return Ok(None),
             Progress::Done if machine.destruction()? == Progress::Done => return Ok(None),

@@ -1,11 +1,11 @@
 //! One listing for all callers, which is renewed as often as a share of the provider's rate limit allows.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kit::listing::Freshness;
 use model::{Description, InstanceId, Millis, RunStatus};
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Error, NotMade, Plugin, Setup};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -112,7 +112,7 @@ impl Listing {
     }
 
     fn changes(&self) -> MutexGuard<'_, BTreeMap<InstanceId, (Instant, Option<Description>)>> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changes.lock()
     }
 
     /// Records what the plugin has done to an instance.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::operations::{CALL_TIMEOUT, Operations};
 use model::Opaque;
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Error, Finding, InstanceSpec, KindOption, NotMade, Preflight, Scripts, Setup};
 use tokio::time::Instant;
 
@@ -62,7 +63,7 @@ struct Cache(Mutex<BTreeMap<String, (String, Verdict)>>);
 
 impl Cache {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (String, Verdict)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn get(&self, key: &str, versions: &str) -> Option<Verdict> {

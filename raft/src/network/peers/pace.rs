@@ -4,12 +4,13 @@
 //! This does not affect safety. It only delays messages, which any network may do.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use model::NodeId;
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -36,7 +37,7 @@ impl Progress {
     /// Notes that `peer` has the log up to `last`. Whether it is spare: the leader and others were a majority of the
     /// `voters` before it.
     pub(super) fn is_spare(&self, peer: NodeId, last: LogId, voters: &BTreeSet<NodeId>) -> bool {
-        let mut all = self.0.lock().expect("the lock is not poisoned");
+        let mut all = self.0.lock();
         all.insert(peer, last);
         let was_faster = |it: &&NodeId| **it != peer && all.get(it).is_some_and(|has| *has >= last);
         voters.iter().filter(was_faster).count() >= (voters.len() / 2).max(1)

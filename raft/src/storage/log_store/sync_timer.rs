@@ -1,8 +1,9 @@
 //! Measures the syncs of the log.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 /// A disk whose sync has lasted this long is stalled. It is more than the slowest profile's heartbeat interval.
@@ -25,7 +26,7 @@ impl SyncTimer {
     }
 
     fn running_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.running_since.lock().expect("the lock is not poisoned")
+        self.running_since.lock()
     }
 
     pub(super) fn measure<T>(&self, sync: impl FnOnce() -> T) -> T {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Batch, Op, Store, Visit};
 use crate::rng;
@@ -39,7 +41,7 @@ pub(crate) struct Opened {
 
 impl MemoryDisk {
     fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.0.lock().expect("the lock is not poisoned")
+        self.0.lock()
     }
 
     /// Simulates a power failure: open handles become invalid. Of the `n` writes that were not synced, the

@@ -1,10 +1,10 @@
 //! Seeded changes of an add-on, with leader changes, failed downloads, and an API server that fails before or after it has acted.
 
 use std::convert::Infallible;
-use std::sync::Mutex;
 
 use kube::client::Body;
 use model::failpoints::leave_out;
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};

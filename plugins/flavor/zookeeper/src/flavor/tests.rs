@@ -100,15 +100,15 @@ async fn a_machine_that_lost_its_disk_begins_nothing_while_the_others_have_no_qu
     lab.kill(1).await;
     prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect_err("the others may be rebooting");
     let long_ago = Instant::now().checked_sub(WAITS).expect("the machine runs for longer");
-    flavor.waiting.lock().expect("nobody else").insert(ip(2), long_ago);
+    flavor.waiting.lock().insert(ip(2), long_ago);
     assert!(prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.is_ok(), "the others are lost");
 
     // A wait that has ended because the others came back does not count for the next loss.
     let lab = Lab::of(&[1, 2, 3]).await;
     let flavor = Members::at(lab.port);
-    flavor.waiting.lock().expect("nobody else").insert(ip(2), long_ago);
+    flavor.waiting.lock().insert(ip(2), long_ago);
     prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect("they have a quorum");
-    assert!(flavor.waiting.lock().expect("nobody else").is_empty());
+    assert!(flavor.waiting.lock().is_empty());
 }
 
 #[tokio::test]

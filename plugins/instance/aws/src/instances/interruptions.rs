@@ -1,6 +1,6 @@
 //! Reads spot interruption warnings from an SQS queue, and announces them to the managers.
 
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -25,7 +25,7 @@ const WARNING: &str = "EC2 Spot Instance Interruption Warning";
 pub(crate) async fn follow_interruptions(plugin: Weak<Ec2>) {
     let mut failures = 0;
     while let Some(ec2) = plugin.upgrade().filter(|it| it.interruption_queue.is_some()) {
-        let listed_at = *ec2.listed_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let listed_at = *ec2.listed_at.lock();
         let mut pause = Duration::from_millis(200);
         if listed_at.is_some_and(|it| it.elapsed() < LISTED_WITHIN + ec2.account.freshness.interval) {
             match ec2.receive().await {

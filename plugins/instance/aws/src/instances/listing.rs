@@ -1,7 +1,7 @@
 //! Lists instances.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cloud::listing::Instances;
@@ -93,7 +93,7 @@ impl Ec2 {
         tags: &Tags,
         properties: bool,
     ) -> Result<Vec<Description>, Error> {
-        *self.listed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.listed_at.lock() = Some(Instant::now());
         Ok(inventory::select(self.listed().await?, tags, properties))
     }
 

@@ -1,9 +1,9 @@
 //! Notices resources whose setup no call completes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The managers repeat an interrupted call within a minute of the listing lag. This leaves time for several repeats.
@@ -22,7 +22,7 @@ impl Unfinished {
 
     /// Takes the IDs of all resources whose setup is incomplete, and returns those that have been so for too long.
     pub(super) fn abandoned<'a>(&self, incomplete: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
-        let mut since = self.since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.since.lock();
         *since =
             incomplete.map(|id| (id.clone(), since.get(id).copied().unwrap_or_else(Instant::now))).collect();
         since.iter().filter(|(_, at)| at.elapsed() >= self.timeout).map(|(id, _)| id.clone()).collect()

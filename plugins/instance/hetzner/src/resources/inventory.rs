@@ -1,6 +1,6 @@
 //! The existing resources of one type in the plugin's namespace: lists, labels and deletes them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cloud::json::{items, strings, text, texts};
 use cloud::listing::{Instances, Listing, Schedule};
@@ -8,6 +8,7 @@ use cloud::{Machine, Phase, Request, retryable, unless_missing};
 use kit::tags::has_all;
 use model::tags::Tags;
 use model::{Description, InstanceId};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use spi::{Error, NotMade, Setup, Turns};
 
@@ -51,7 +52,7 @@ impl Inventory {
     }
 
     pub(super) fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pace.lock()
     }
 
     fn described(&self, resource: &Value) -> Description {

@@ -1,8 +1,9 @@
 //! A connection to libvirt. Its calls block, so they have threads of their own, and nobody waits for ever.
 
-use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::sync::{Arc, Once};
 
 use kit::operations::CALL_TIMEOUT;
+use parking_lot::{Mutex, MutexGuard};
 use spi::{Class, Error};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -60,14 +61,14 @@ impl Host {
     ) -> Result<T, Error> {
         let host = self.clone();
         self.ask(move |connection| {
-            let _turn = host.labelling.lock().unwrap_or_else(|it| it.into_inner());
+            let _turn = host.labelling.lock();
             work(connection)
         })
         .await
     }
 
     fn known(&self) -> MutexGuard<'_, Option<Connect>> {
-        self.open.lock().unwrap_or_else(|it| it.into_inner())
+        self.open.lock()
     }
 
     fn connection(&self) -> Result<Connect, Error> {

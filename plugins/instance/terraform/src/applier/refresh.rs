@@ -1,7 +1,7 @@
 //! Asks the providers what still exists, and reports a failing refresh and drift.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use spi::{Class, Error};
 
@@ -50,14 +50,14 @@ impl Applier {
     }
 
     pub(super) fn note_refresh(&self, result: Result<(), Error>) {
-        let mut failed = self.failed_refreshes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.failed_refreshes.lock();
         let count = failed.as_ref().map_or(0, |(count, _)| *count);
         *failed = result.err().map(|error| (count.saturating_add(1), error));
     }
 
     /// Fails while the state cannot be refreshed: it would list dead machines as running.
     pub(crate) fn check_fresh(&self) -> Result<(), Error> {
-        match &*self.failed_refreshes.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.failed_refreshes.lock() {
             Some((MAX_FAILED_REFRESHES.., error)) => Err(Error::new(
                 Class::Unavailable,
                 format!(

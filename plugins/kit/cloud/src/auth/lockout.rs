@@ -1,8 +1,8 @@
 //! Keeps a wrong password from locking an account, which other tools may share.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use spi::Error;
 use tokio::sync::MutexGuard as Turn;
 use tokio::time::{Instant, timeout_at};
@@ -40,7 +40,7 @@ fn paused(message: &str, left: Duration) -> Error {
 
 impl LockoutGuard {
     fn verdict(&self) -> MutexGuard<'_, Verdict> {
-        self.verdict.lock().unwrap_or_else(PoisonError::into_inner)
+        self.verdict.lock()
     }
 
     /// Fails during the pause after a rejection.
