@@ -1,4 +1,4 @@
-//! Groups without capacity: their empty slots are withdrawn, and a failed all-or-nothing allocation is given back.
+//! Groups without capacity: their empty slots and their failed members are withdrawn, and a failed all-or-nothing allocation is given back.
 
 use model::{Millis, Timestamp};
 
@@ -17,7 +17,10 @@ impl Pass<'_> {
             .retain(|id, it| (is_allocating || it.until > now.0) && position(groups, id).is_some());
         match self.policy.all_or_nothing {
             Some(deadline) => self.judge_allocation(deadline),
-            None => self.withdraw_refused_slots(),
+            None => {
+                self.withdraw_refused_slots();
+                self.withdraw_failed_members();
+            }
         }
         for allocation in std::mem::take(&mut self.memory.releasing) {
             self.release(allocation);
@@ -66,6 +69,29 @@ impl Pass<'_> {
                     format!("no group has capacity; retrying: {cause}"),
                 );
             }
+        }
+    }
+
+    /// Members that never became ready are no capacity. Without an alternative they stay, for the group's own healing.
+    fn withdraw_failed_members(&mut self) {
+        let groups = self.groups;
+        let has_failed = |at: usize| groups[at].failed().next().is_some();
+        if !(0..groups.len()).any(|it| !has_failed(it) && !self.is_exhausted(it) && self.room(it) > 0) {
+            return;
+        }
+        for (at, group) in groups.iter().enumerate().filter(|(at, _)| has_failed(*at)) {
+            let failed = group.failed().count() as u32;
+            self.mark_exhausted(group, format!("{} missed Healing.BootDeadline", members(failed)));
+            self.counted[at] = self.counted[at].saturating_sub(failed);
+            let resize = &mut self.resizes[at];
+            let above_min = resize.to.saturating_sub(group.limits.nearest(0));
+            resize.remove = group.failed().take(above_min as usize).map(|it| it.instance.clone()).collect();
+            resize.to -= resize.remove.len() as u32;
+            if !resize.remove.is_empty() {
+                let count = members(resize.remove.len() as u32);
+                self.events.push(format!("removing {count} of group/{} that never became ready", group.id));
+            }
+            self.skip_scale_up_delay();
         }
     }
 

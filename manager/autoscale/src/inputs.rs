@@ -81,7 +81,7 @@ pub struct Group {
     pub retrying: u32,
     /// Instances that are still being drained.
     pub leaving: u32,
-    /// The provider's message, while it has no capacity or quota for an empty slot.
+    /// The provider's message, while it has no capacity or quota for an empty slot, or has long refused one.
     pub refusal: Option<String>,
     pub is_paused: bool,
     /// Why the group cannot grow now.
@@ -118,6 +118,8 @@ pub struct Member {
 /// In the order in which members are removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberState {
+    /// It has never been ready, and has missed its boot deadline.
+    Failed,
     /// Unhealthy or stopped.
     Unusable,
     Booting,
@@ -178,6 +180,11 @@ impl Group {
     /// How many members are in this state or a better one.
     pub(crate) fn count(&self, state: MemberState) -> u32 {
         self.members.iter().filter(|it| it.state >= state).count() as u32
+    }
+
+    /// The members that have failed to boot. There are none while the group must not lose members.
+    pub(crate) fn failed(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|it| it.state == MemberState::Failed && self.no_shrink.is_none())
     }
 
     /// Nothing is on its way in or out.

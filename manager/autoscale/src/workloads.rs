@@ -70,12 +70,14 @@ impl<'a> Layout<'a> {
         }
         for (at, group) in pass.groups.iter().enumerate() {
             let node_of = |it: &Member| by_name.get(it.node.as_deref()?).copied();
-            let (released, members): (Vec<_>, Vec<_>) =
+            let (released, mut members): (Vec<_>, Vec<_>) =
                 group.members.iter().partition(|it| pass.resizes[at].remove.contains(&it.instance));
             for bin in released.into_iter().filter_map(node_of) {
                 layout.packing.bins[bin].availability = Availability::Never;
                 departing.push(bin);
             }
+            // Failed members at Allocation.Min stay, but may not be counted.
+            members.sort_by_key(|it| it.state == MemberState::Failed);
             let slots = members.into_iter().map(Some).chain(std::iter::repeat(None));
             for member in slots.take(pass.counted[at] as usize) {
                 let mut bins = Vec::from_iter(member.and_then(node_of));

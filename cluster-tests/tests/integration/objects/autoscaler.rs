@@ -102,6 +102,28 @@ async fn members_fall_back_and_return_when_there_is_capacity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn members_fall_back_when_the_preferred_group_delivers_none_by_its_boot_deadline() {
+    for (properties, refuses, size) in
+        [("simulator_state: failed 1", false, 4), ("simulator_state: starting", false, 1), ("", true, 2)]
+    {
+        let cluster = Cluster::of(1).await;
+        let cheap =
+            group("cheap", "compute", properties).replace("Flavor:", "Healing: {BootDeadline: 3s}, Flavor:");
+        apply(&cluster, &(cheap + &group("dear", "disk", "")));
+        if refuses {
+            cluster.fault("provision", "refuse");
+        }
+        set(&cluster, &format!("Groups: [cheap, dear], Min: {size}, Max: {size}"));
+        until_shown(&cluster, "autoscaler/a", "skipped for scale-up").await;
+        if refuses {
+            std::fs::remove_file(cluster.path().join("lab/faults/provision")).expect("it exists");
+        }
+        until_there_are(&cluster, "disk", size, 0).await;
+        until_there_are(&cluster, "compute", 0, 0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_combo_without_an_orchestrator_shrinks() {
     let cluster = Cluster::of(1).await;
     let directory = cluster.plugins_dir().display().to_string();

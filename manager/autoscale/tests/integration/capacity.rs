@@ -45,6 +45,53 @@ fn the_last_group_keeps_its_empty_slots_and_is_reported() {
     assert_eq!(fleet.sizes(), [0, 3]);
 }
 
+/// A fleet whose first group has four members, of which three have failed to boot.
+fn with_failed_members(groups: usize) -> Fleet {
+    let mut fleet = Fleet::of(groups);
+    fleet.signals = vec![load(4.0)];
+    fleet.run(3);
+    fleet.groups[0].members[..3].iter_mut().for_each(|it| it.state = MemberState::Failed);
+    fleet
+}
+
+#[test]
+fn members_that_failed_to_boot_move_on_and_return() {
+    let mut fleet = with_failed_members(2);
+    fleet.decide();
+    assert_eq!(fleet.sizes(), [1, 3]);
+    assert_eq!(fleet.groups[0].members[0].state, MemberState::Ready);
+    fleet.run(400);
+    assert_eq!(fleet.sizes(), [4, 0]);
+}
+
+#[test]
+fn failed_members_at_the_minimum_stay_but_are_no_capacity() {
+    let mut fleet = with_failed_members(2);
+    fleet.groups[0].limits.min = Some(3);
+    fleet.run(2000);
+    assert_eq!(fleet.sizes(), [3, 3]);
+}
+
+#[test]
+fn failed_members_stay_without_an_alternative_and_delay_no_resize() {
+    let mut fleet = with_failed_members(1);
+    fleet.run(1000);
+    assert_eq!((fleet.sizes(), fleet.created), (vec![4], 4));
+    for size in [6, 4] {
+        fleet.signals = vec![load(size.into())];
+        fleet.run(700);
+        assert_eq!(fleet.sizes(), [size]);
+    }
+}
+
+#[test]
+fn failed_members_stay_in_a_group_that_must_not_shrink() {
+    let mut fleet = with_failed_members(2);
+    fleet.groups[0].no_shrink = Some("is paused".to_owned());
+    fleet.run(10);
+    assert_eq!(fleet.sizes(), [4, 0]);
+}
+
 fn allocation(capacity: Vec<u32>) -> Fleet {
     let mut fleet = Fleet::of(capacity.len());
     (fleet.policy.all_or_nothing, fleet.capacity, fleet.signals) =

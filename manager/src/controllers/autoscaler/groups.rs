@@ -62,8 +62,15 @@ pub(super) fn describe(
     let sees_outages = !is_left_out(Protection::ReachableCapacity);
     let outage = |it: &Occupied| observed.outage(&it.instance).filter(|_| sees_outages);
     let lasts = |it: &Trouble| sees_outages && view.now.since(it.since) >= MIN_OUTAGE;
+    let is_bound = |it: &Occupied| {
+        group.care.mark(&it.instance).protected
+            || group.keeps_volumes_on(&it.instance)
+            || bounds.hosts.has(&it.instance)
+            || outage(it).is_some()
+    };
     let member = |it: &Occupied| {
-        let (mark, slot) = (group.care.mark(&it.instance), group.roster.slot_of(&it.instance));
+        let slot = group.roster.slot_of(&it.instance);
+        let has_failed = slot.is_some_and(|it| has_failed_to_boot(view, it, is_bound));
         let is_paired = slot.and_then(|it| group.roster.get(it)).is_some_and(|it| it.incoming.is_some());
         // The ingresses know more recently than the group's reconciler what they serve.
         let is_served = ingresses.not_serving(&it.instance).is_none();
@@ -71,6 +78,7 @@ pub(super) fn describe(
         Member {
             instance: it.instance.clone(),
             state: match observed.service(group, it) {
+                _ if has_failed => MemberState::Failed,
                 _ if it.health == Verdict::Booting => MemberState::Booting,
                 Service::Drained | Service::Down | Service::Unhealthy => MemberState::Unusable,
                 _ if outage(it).is_some() => MemberState::Doubtful,
@@ -81,11 +89,7 @@ pub(super) fn describe(
             },
             since: it.since,
             slot: if let Some(Slot::Ordinal(number)) = slot { *number } else { 0 },
-            stays: mark.protected
-                || group.keeps_volumes_on(&it.instance)
-                || bounds.hosts.has(&it.instance)
-                || outage(it).is_some()
-                || is_paired,
+            stays: is_bound(it) || is_paired && !has_failed,
             is_current: it.template == group.target,
             node: nodes.get(it.instance.id.as_str()).map(|it| it.name.clone()),
             is_new: merged.is_none_or(|seen| !seen.ready.contains(&it.instance)),
@@ -155,6 +159,24 @@ pub(super) fn describe(
     }
 }
 
+/// Whether no instance of the slot has ever served, and one has missed `Healing.BootDeadline`. A rollout judges its own template.
+fn has_failed_to_boot(view: &GroupView, slot: &Slot, is_bound: impl Fn(&Occupied) -> bool) -> bool {
+    let group = &*view.state;
+    let (Some(assessment), Some(slot)) = (&view.assessment, group.roster.get(slot)) else { return false };
+    let observed = &assessment.observed;
+    let is_overdue = |it: &Occupied| {
+        assessment.plan.overdue.contains(&it.instance) && observed.is_created_by(group, &it.instance)
+    };
+    let is_disposable = |it: &Occupied| {
+        it.health == Verdict::Booting
+            && it.template == group.fill_template()
+            && observed.service(group, it) != Service::Unserved
+            && !group.care.mark(&it.instance).is_left_alone()
+            && !is_bound(it)
+    };
+    !group.holds_data && slot.occupied().is_some_and(is_overdue) && slot.instances().all(is_disposable)
+}
+
 /// The instances whose slot gets a successor only after they have been destroyed.
 fn replaced_in_turn(group: &GroupState) -> impl Iterator<Item = &Occupied> {
     group.intents.values().filter_map(|intent| match &intent.task {
@@ -176,10 +198,12 @@ fn creations_in_doubt(group: &GroupState, observed: &Observed) -> u32 {
     group.intents.values().filter(is_in_doubt).count() as u32
 }
 
-/// The provider's refusal of an empty slot for lack of capacity, and how many refused slots are being tried again.
+/// The provider's refusal of an empty slot, and how many refused slots are being tried again. A lack of capacity counts immediately,
+/// and any other error when it has lasted for `Healing.BootDeadline`.
 fn refusals(view: &GroupView) -> (Option<String>, u32) {
-    let backoffs =
-        view.assessment.iter().flat_map(|it| &it.observed.backoff).filter(|(_, it)| it.capacity_refusals > 0);
+    let deadline = view.state.spec.healing.boots_within();
+    let all = view.assessment.iter().flat_map(|it| &it.observed.backoff);
+    let backoffs = all.filter(|(_, it)| it.capacity_refusals > 0 || view.now.since(it.since) >= deadline);
     let (mut message, mut retrying) = (None, 0);
     for (slot, backoff) in backoffs {
         let slot = view.state.roster.get(slot);

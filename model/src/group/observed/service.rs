@@ -1,9 +1,10 @@
 //! Whether a member serves. Ingresses, autoscalers and the handling of interruptions all go by this definition.
 
-use super::{Observed, Trouble};
+use super::{Observed, Seen, Trouble};
 use crate::group::remediation::Asked;
 use crate::ids::InstanceRef;
 use crate::state::{GroupState, Occupied, Verdict};
+use crate::tags;
 
 /// How far a member is from serving, by the latest evidence. During an [outage](Observed::outage) that evidence may be stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +38,16 @@ impl Observed {
             Verdict::Ready | Verdict::Booting if awaits_balancer => Service::Unserved,
             Verdict::Ready | Verdict::Booting => Service::Booting,
         }
+    }
+
+    /// Whether the group has created the member itself. An adopted member may have served before, whatever its verdict is.
+    pub fn is_created_by(&self, group: &GroupState, instance: &InstanceRef) -> bool {
+        // An adoption gives the instance another generation than the one in its tag.
+        let generation = group.occupied(instance).map(|it| it.generation.to_string());
+        let is_original =
+            |it: &&Seen| it.tag(tags::GENERATION).is_none_or(|tag| Some(tag) == generation.as_deref());
+        let created_by = self.seen(instance).filter(is_original).and_then(Seen::intent);
+        created_by.is_some_and(|intent| intent.index >= group.list_from)
     }
 
     /// Why the instance's provider or zone cannot be listed, if it cannot.

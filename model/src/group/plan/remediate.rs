@@ -12,7 +12,7 @@ use super::steps::Action;
 use super::waiting::{VolumeHold, Wait};
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::intent::Reason;
-use crate::group::observed::{Backoff, Health, RunStatus, Seen};
+use crate::group::observed::{Backoff, Health, RunStatus};
 use crate::group::remediation::Asked;
 use crate::ids::{InstanceRef, Revision, Slot};
 use crate::limits::{CRASH_BACKOFF, HEALTH_EVERY, REMEDIES_WINDOW, RESTART_GRACE};
@@ -238,17 +238,12 @@ impl<'a> Planner<'a> {
     fn has_crashed(&self, member: &RunningMember<'_>) -> bool {
         let Some(state) = self.not_running(member) else { return false };
         let has_exited = state.ended || state.status == RunStatus::Failed && state.exit_code.is_some();
-        // An adoption gives the instance another generation than the one in its tag.
-        let generation = self.group.occupied(member.instance).map(|it| it.generation.to_string());
-        let is_original =
-            |it: &&Seen| it.tag(tags::GENERATION).is_none_or(|tag| Some(tag) == generation.as_deref());
-        let created_by = self.observed.seen(member.instance).filter(is_original).and_then(Seen::intent);
         member.health == Verdict::Booting
             && self.observed.bounds.level >= 3
             && has_exited
             && self.now < member.since + self.group.spec.healing.boots_within()
             && !(self.group.spec.healing.start && state.can_be_started())
-            && created_by.is_some_and(|intent| intent.index >= self.group.list_from)
+            && self.observed.is_created_by(self.group, member.instance)
     }
 
     fn retry_after_crash_at(&self, member: &RunningMember<'_>) -> Timestamp {
