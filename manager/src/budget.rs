@@ -1,6 +1,7 @@
-//! What the templates of one request, or of one pass of an object's controller, may cost together.
+//! What the objects of one request, or one pass of an object's controller, may cost together.
 //!
-//! The budget belongs to the task, so a controller cannot render anything outside it.
+//! The budget belongs to the task, so a controller cannot render a template or add a line to a plan outside it. Any other work that
+//! multiplies two parts of a spec must be charged before it is done.
 
 use template::{Budget, Cost};
 
@@ -16,7 +17,7 @@ tokio::task_local! {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the templates, references and selectors together exceed the limit of {MAX_STEPS} steps, {} MiB of output or {} MiB of processed data", MAX_OUTPUT >> 20, MAX_HANDLED >> 20)]
+#[error("the templates, references, selectors, backends and planned actions together exceed the limit of {MAX_STEPS} steps, {} MiB of output or {} MiB of processed data", MAX_OUTPUT >> 20, MAX_HANDLED >> 20)]
 pub(crate) struct Exceeded;
 
 impl From<Exceeded> for String {
@@ -73,7 +74,7 @@ pub(crate) fn charge_processed(handled: usize) -> Result<(), Exceeded> {
 
 /// The bytes of a group's properties.
 pub(crate) fn size(spec: &model::GroupSpec) -> usize {
-    spec.template.instance.properties.as_json().len() + spec.template.flavor.properties.as_json().len()
+    spec.weight()
 }
 
 /// Renders the templates of one instance.

@@ -15,6 +15,7 @@ pub(crate) mod image_watch;
 mod ingress;
 mod inherited;
 mod inventory;
+mod lines;
 mod observer;
 mod pool;
 mod protection;

@@ -86,7 +86,7 @@ pub fn check(
     options: Value,
 ) -> Result<(ObjectSpec, Vec<Problem>), Vec<Problem>> {
     let document = serde_json::json!({"properties": properties, "options": options});
-    let (text, notes) = (document.to_string(), field::Notes::default());
+    let (text, notes) = (document.to_string(), field::Notes::with_limit());
     let (root, mut relations) = (Field::root(&document, &notes), Relations::default());
     match KINDS.iter().find(|it| it.name == key.kind.as_str()) {
         None => root.wrong("a group cannot be sent as a generic object", "send it as a group spec"),

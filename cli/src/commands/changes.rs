@@ -18,7 +18,7 @@ pub(crate) mod scale;
 pub(crate) mod summaries;
 pub(crate) mod switch;
 mod takeovers;
-mod validation;
+pub(crate) mod validation;
 pub(crate) mod wait;
 mod wait_group;
 pub(crate) mod wait_object;

@@ -190,7 +190,8 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
                 now,
                 allow_data_loss,
             };
-            let reply = client.call(async |c| c.rollouts().undo(request.clone()).await).await?;
+            let call = async |c: api::Services| c.rollouts().undo(request.clone()).await;
+            let reply = super::changes::validation::validated(async || client.call(&call).await).await?;
             // The change is stored, so a failure to read the status must not fail the command.
             let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await;
             if rollout.is_ok_and(|it| it.phase == "Running" && it.window_opens_ms.is_some()) {

@@ -14,6 +14,7 @@ mod prune;
 mod references;
 mod replacement;
 mod routes;
+mod slow_validation;
 mod takeover;
 mod values;
 mod volumes;

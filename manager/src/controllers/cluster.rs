@@ -63,7 +63,9 @@ impl<W: World> Controller<W> for ClusterController {
         let required = old.and_then(|old| check_change(&old, &new).ok()).unwrap_or_default();
         let consents = required.into_iter().filter(|it| it.confirmed_by() == ConfirmedBy::User);
         let warnings = consents.map(|it| format!("{}; applying this needs a confirmation", it.reason()));
-        Preview { warnings: warnings.collect(), ..Preview::default() }
+        let mut preview = Preview::default();
+        preview.warnings.extend(warnings);
+        preview
     }
 
     async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String> {

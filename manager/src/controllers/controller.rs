@@ -1,15 +1,16 @@
 //! The interface between the leader and the kinds of objects.
 
 use async_trait::async_trait;
-use model::objects::ObjectSpec;
+use model::objects::{ObjectSpec, owned};
 use model::state::ObjectState;
-use model::{GroupSpec, Opaque, State};
+use model::{GroupSpec, Opaque, PluginName, State};
 use serde_json::Value;
 
 use super::context::Context;
+use super::lines::Lines;
 use super::status::Status;
 use crate::spec_template::{self, Renderer};
-use crate::world::World;
+use crate::world::{Rejection, World};
 
 /// The behavior of one revision of an object. A new revision or a new leader gets a new controller, so whatever must survive
 /// belongs in the object's records.
@@ -40,21 +41,56 @@ pub(crate) struct Proposal<'a, W> {
 
 #[derive(Debug, Default)]
 pub(crate) struct Preview {
-    pub(crate) actions: Vec<String>,
+    pub(crate) actions: Lines,
     /// Some actions repair drift, so they are needed even if the spec is unchanged.
     pub(crate) has_drift: bool,
     /// The resources whose data the change destroys.
-    pub(crate) data_loss: Vec<String>,
+    pub(crate) data_loss: Lines,
     /// Claims that depend on a plugin's answer.
-    pub(crate) claims: Vec<String>,
+    pub(crate) claims: Lines,
     /// Reasons to refuse the spec.
-    pub(crate) problems: Vec<String>,
-    pub(crate) warnings: Vec<String>,
-    /// The plugins that did not answer, each with its error.
-    pub(crate) absent: Vec<String>,
+    pub(crate) problems: Lines,
+    pub(crate) warnings: Lines,
+    pub(crate) absent: Vec<Absent>,
+    /// The caller runs these concurrently, as it does for groups, and passes the results to [`Preview::add_rejections`].
+    pub(crate) validations: Vec<Validation>,
+}
+
+/// A plugin that did not answer, or that has not finished yet.
+#[derive(Debug)]
+pub(crate) struct Absent {
+    pub(crate) plugin: PluginName,
+    /// What could not be checked.
+    pub(crate) what: String,
+    /// The plugin's own error, by which a client decides whether to wait.
+    pub(crate) cause: String,
+}
+
+/// An owned group that its plugin has to accept.
+#[derive(Debug)]
+pub(crate) struct Validation {
+    name: String,
+    pub(crate) group: GroupSpec,
+    /// If false, the plugin only has to answer.
+    is_complete: bool,
 }
 
 impl Preview {
+    pub(super) fn add_absent(&mut self, plugin: &PluginName, what: String, cause: String) {
+        self.absent.push(Absent { plugin: plugin.clone(), what, cause });
+    }
+
+    pub(crate) fn add_rejections(&mut self, validation: &Validation, rejections: Vec<Rejection>) {
+        let name = &validation.name;
+        for Rejection { plugin, absent, message, .. } in rejections {
+            if absent {
+                self.add_absent(&plugin, format!("{name}: plugin `{plugin}` does not answer"), message);
+            } else if validation.is_complete {
+                self.problems.push(format!("{name}: plugin `{plugin}` rejects the properties: {message}"));
+            }
+        }
+    }
+
     /// Renders the templates of an instance, and notes what is wrong with them. False if the spec is refused.
     pub(super) fn check_templates(&mut self, name: &str, instance: &Value, context: &Value) -> bool {
         let renderer = Renderer::new(context, None);
@@ -82,35 +118,31 @@ impl<W: World> Proposal<'_, W> {
         self.before.objects.get(&self.spec.key).map(|it| &*it.spec)
     }
 
-    /// Asks the plugin of an owned group about it. If its properties are not complete yet, the plugin only has to answer.
-    pub(super) async fn validate(
+    /// Checks an owned group against the limits of groups, and has its plugin asked about it. If its properties are not complete
+    /// yet, the plugin only has to answer.
+    pub(super) fn validate(
         &self,
         name: &str,
         mut group: GroupSpec,
         is_complete: bool,
         preview: &mut Preview,
     ) {
-        let Some(world) = self.world else { return };
+        if let Err(why) = owned::check_limits(&group, None) {
+            return preview.problems.push(format!("{name}: {why}"));
+        }
+        if self.world.is_none() {
+            return;
+        }
         if !is_complete {
             group.template.instance.properties = Opaque::from_json("{}");
             group.template.flavor.properties = Opaque::null();
         }
-        for it in world.validate(&group).await {
-            if it.absent {
-                preview
-                    .absent
-                    .push(format!("{name}: plugin `{}` does not answer: {}", it.plugin, it.message));
-            } else if is_complete {
-                preview
-                    .problems
-                    .push(format!("{name}: plugin `{}` rejects the properties: {}", it.plugin, it.message));
-            }
-        }
+        preview.validations.push(Validation { name: name.to_owned(), group, is_complete });
     }
 
     /// Checks that an instance plugin answers.
-    pub(super) async fn find_plugin(&self, name: &str, plugin: &model::PluginName, preview: &mut Preview) {
-        let group = model::objects::owned::group(name.into(), 0, plugin, Opaque::null(), Opaque::null());
-        self.validate(name, group, false, preview).await;
+    pub(super) fn find_plugin(&self, name: &str, plugin: &PluginName, preview: &mut Preview) {
+        let group = owned::group(name.into(), 0, plugin, Opaque::null(), Opaque::null());
+        self.validate(name, group, false, preview);
     }
 }

@@ -158,7 +158,7 @@ impl<W: World> Controller<W> for EnrollmentController {
             List::Fixed(list) => format!("a list of {}", list.len()),
         };
         preview.actions.push(format!("keep one instance of {} for each member of {list}", self.spec.plugin));
-        proposal.find_plugin("Instance", &self.spec.plugin, &mut preview).await;
+        proposal.find_plugin("Instance", &self.spec.plugin, &mut preview);
         preview
     }
 

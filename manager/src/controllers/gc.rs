@@ -84,7 +84,7 @@ impl<W: World> Controller<W> for GcController {
             [("InstanceObserver", machines, &self.machine_keys), ("NodeObserver", nodes, &self.node_keys)]
         {
             preview.problems.extend(keys.problem().map(|it| format!("{name}: {it}")));
-            proposal.find_plugin(name, &observer.plugin, &mut preview).await;
+            proposal.find_plugin(name, &observer.plugin, &mut preview);
         }
         preview
     }

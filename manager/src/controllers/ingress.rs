@@ -3,6 +3,7 @@
 //! It records a route or a backend before it adds one, and changes only what it has recorded. It also holds each member that it
 //! registers, which keeps the member from being destroyed until it is deregistered and drained.
 
+mod abandoned;
 mod calls;
 mod group_routes;
 mod handover;
@@ -88,6 +89,13 @@ impl IngressController {
         self.spec.sync_interval.map_or_else(default, |it| Duration::from_millis(it.0))
     }
 
+    /// Notes that the load balancer has failed, and returns whether it has done so for `DrainTimeout`. After one lost reply, a backend
+    /// may still be draining.
+    fn is_silent(&mut self, name: &PluginName) -> bool {
+        let since = self.failing_since.entry(name.clone()).or_insert_with(Instant::now);
+        since.elapsed() >= Duration::from_millis(self.spec.drain_timeout.0)
+    }
+
     async fn sync_all<W: World>(
         &mut self,
         context: &mut Context<W>,
@@ -99,7 +107,7 @@ impl IngressController {
         let (before, records) = (context.object.clone(), Records::all(&context.object));
         let mut unchecked = Unchecked::of(&before, &records);
         context.write(unchecked.changes(&context.state, &before)).await?;
-        names.extend(records.into_keys());
+        names.extend(records.keys().cloned());
         let (mut not_serving, mut silent) = (BTreeSet::new(), BTreeSet::new());
         let (mut unconfirmed, mut skipped) = (BTreeSet::new(), BTreeSet::new());
         let mut results = BTreeMap::new();
@@ -107,6 +115,15 @@ impl IngressController {
             results.extend(self.sync(context, of_plugin, wanted, newer_than).await);
         }
         status.routes = group_routes::of(wanted, &results);
+        // While a load balancer of the spec fails too, the removed one may be the only one that serves.
+        let others_answer =
+            results.iter().all(|(name, it)| it.is_ok() || !wanted.balancers.contains_key(*name));
+        let may_abandon = |name: &PluginName| {
+            let is_allowed = |it| others_answer && abandoned::is_allowed(&context.state, &before, name, it);
+            !wanted.balancers.contains_key(name)
+                && (abandoned::is_recorded(&before, name) || records.get(name).is_some_and(is_allowed))
+        };
+        let mut given_up = BTreeSet::new();
         for (name, result) in results {
             match result {
                 Ok(steps) => {
@@ -119,12 +136,23 @@ impl IngressController {
                     status.traffic.carrying.extend(steps.carrying.iter().map(|port| claim(name, *port)));
                     self.carrying.insert(name.clone(), steps.carrying);
                 }
+                Err(why) if may_abandon(name) => {
+                    let item = if abandoned::is_recorded(&before, name) || self.is_silent(name) {
+                        given_up.insert(name);
+                        let what =
+                            "has left the spec, and was given up; its routes are removed if it answers again";
+                        Progress::Converged.of(name.as_str(), format!("{what}: {why}"))
+                    } else {
+                        let what = "has left the spec, and is given up unless it answers within DrainTimeout";
+                        Progress::Converging.of(name.as_str(), format!("{what}: {why}"))
+                    };
+                    status.items.push(item.into());
+                    self.carrying.remove(name);
+                }
                 Err(why) => {
                     status.items.push(Progress::Stalled.of(name.as_str(), why).into());
                     let members = wanted.balancers.get(name).into_iter().flat_map(|it| it.members());
-                    // After one lost reply, a backend may still be draining.
-                    let since = self.failing_since.entry(name.clone()).or_insert_with(Instant::now);
-                    if since.elapsed() >= Duration::from_millis(self.spec.drain_timeout.0) {
+                    if self.is_silent(name) {
                         unconfirmed.extend(members.cloned());
                         silent.insert(name);
                     } else {
@@ -141,9 +169,12 @@ impl IngressController {
             .filter(|it| !not_serving.contains(*it))
             .cloned()
             .partition(|it| unconfirmed.contains(it));
-        let records = Records::all(&context.object);
+        context.write(abandoned::changes(&context.object, &given_up)).await?;
+        let mut records = Records::all(&context.object);
+        records.retain(|name, _| !given_up.contains(name));
         let deleted = context.object.deleting && records.is_empty();
-        let mut changes = ReportedChanges { deleted, ..holds(&context.state, &context.object, &silent) };
+        let mut changes =
+            ReportedChanges { deleted, ..holds(&context.state, &context.object, &records, &silent) };
         // A load balancer that does not exist has no records.
         skipped.retain(|it| records.contains_key(*it));
         unchecked.settle(&context.state, wanted, &skipped, &silent);
@@ -213,7 +244,13 @@ impl IngressController {
                 drains: self.drains.entry(name.clone()).or_default(),
                 drain_timeout: Duration::from_millis(self.spec.drain_timeout.0),
             };
-            let steps = inputs.plan();
+            let steps = match inputs.plan() {
+                Ok(steps) => steps,
+                Err(why) => {
+                    results.push((name, Err(why.into())));
+                    continue;
+                }
+            };
             let mut changes = steps.records.changes_since(&stored, name);
             // Some may be past holding, which would fail the report. `holds` adds the others.
             changes.hold.retain(|it| !taken.contains(it) || context.state.can_share_hold(&it.1));
@@ -251,8 +288,12 @@ fn is_expendable(state: &State, (group, member): &Member) -> bool {
 
 /// The members to hold and to release. A load balancer that does not answer holds only what it may be serving, or a failed member
 /// could not be healed. The record stays, so the member is deregistered when the load balancer answers again.
-fn holds(state: &State, object: &ObjectState, silent: &BTreeSet<&PluginName>) -> ReportedChanges {
-    let records = Records::all(object);
+fn holds(
+    state: &State,
+    object: &ObjectState,
+    records: &BTreeMap<PluginName, Records>,
+    silent: &BTreeSet<&PluginName>,
+) -> ReportedChanges {
     let held = records.iter().flat_map(|(name, it)| {
         it.members().filter(move |member| !silent.contains(name) || !is_expendable(state, member))
     });

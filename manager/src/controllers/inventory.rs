@@ -112,7 +112,7 @@ impl<W: World> Controller<W> for InventoryController {
             preview.problems.extend(
                 section.observers.iter().filter_map(|(_, it)| Some(format!("{name}: {}", it.problem()?))),
             );
-            proposal.find_plugin(name, &section.plugin, &mut preview).await;
+            proposal.find_plugin(name, &section.plugin, &mut preview);
         }
         preview
     }

@@ -71,7 +71,7 @@ impl<W: World> Controller<W> for PoolController {
         let first = serde_json::json!({"Key": format!("{}_0000", proposal.spec.key.name), "Ordinal": 0});
         if preview.check_templates("properties", &pool.instance, &first) {
             let is_complete = proposal.spec.relations.uses.is_empty();
-            proposal.validate("properties", wanted, is_complete, &mut preview).await;
+            proposal.validate("properties", wanted, is_complete, &mut preview);
         }
         preview
     }

@@ -2,7 +2,7 @@
 //!
 //! A wrong value is reported and then read as absent, so that reading continues. Keys match in any case, as in Docker's InfraKit.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use serde_json::Value;
 
@@ -11,13 +11,23 @@ use crate::problem::{MAX_PROBLEMS, Problem, excerpt, nearest};
 use crate::tags::Tags;
 use crate::time::Millis;
 
+/// Each entry gets its own copy of a default, so a small spec could otherwise fill the memory.
+const MAX_INHERITED_BYTES: usize = 512 << 10;
+
 #[derive(Default)]
 pub(super) struct Notes {
     problems: RefCell<Vec<Problem>>,
     warnings: RefCell<Vec<Problem>>,
+    /// How many bytes of defaults the entries may still inherit. A stored spec is read without a limit.
+    inheritable: Cell<Option<usize>>,
 }
 
 impl Notes {
+    /// For a new spec.
+    pub(super) fn with_limit() -> Self {
+        Self { inheritable: Cell::new(Some(MAX_INHERITED_BYTES)), ..Self::default() }
+    }
+
     /// The problems and the warnings.
     pub(super) fn into_lists(self) -> (Vec<Problem>, Vec<Problem>) {
         (self.problems.into_inner(), self.warnings.into_inner())
@@ -77,7 +87,28 @@ impl<'a> Field<'a> {
 
     /// This field, or the default if it is absent.
     pub(super) fn or(self, default: Self) -> Self {
-        if self.is_absent() && !default.is_absent() { default } else { self }
+        if !self.is_absent() || default.is_absent() {
+            return self;
+        }
+        match self.notes.inheritable.get() {
+            None => default,
+            // The spec is refused already. A plugin's name is still inherited, or each entry would report that it is missing.
+            Some(0) if default.value.as_str().is_some_and(|it| it.len() <= PluginName::MAX_LENGTH) => default,
+            Some(0) => self,
+            Some(left) => {
+                let left = left.saturating_sub(default.value.to_string().len());
+                self.notes.inheritable.set(Some(left));
+                if left == 0 {
+                    default.wrong(
+                        format!(
+                            "the entries together inherit more than the limit of {MAX_INHERITED_BYTES} bytes"
+                        ),
+                        "shorten the options, or split the object",
+                    );
+                }
+                default
+            }
+        }
     }
 
     /// Checks the keys of a map. Docker's InfraKit ignored unknown keys, so only a likely typo is refused.

@@ -8,10 +8,20 @@ pub(super) const KIND: Kind = Kind {
     name: "inventory",
     plugins: |root| Inventory::read(root).0.into_iter().map(|(_, it)| it.plugin).collect(),
     check: |root| {
-        Inventory::read(root);
+        let categories = root.get("properties").entries();
+        match categories.iter().find(|(name, _)| name.len() > MAX_CATEGORY_BYTES) {
+            Some((_, field)) => field.wrong(
+                format!("the name of a category has more than the limit of {MAX_CATEGORY_BYTES} bytes"),
+                "shorten it",
+            ),
+            None => drop(Inventory::read(root)),
+        }
         Relations::default()
     },
 };
+
+/// Each observer and each item has a copy of its category's name.
+const MAX_CATEGORY_BYTES: usize = 255;
 
 /// Each observer with its category.
 #[derive(Debug, Clone, PartialEq)]

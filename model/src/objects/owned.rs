@@ -1,11 +1,13 @@
 //! The groups through which objects create instances. Intents, evidence and healing then apply to those instances too.
 
+use std::fmt;
+
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 
 use super::field::Field;
-use crate::group::spec::{Allocation, GroupSpec, Healing, Template, Updating};
+use crate::group::spec::{Allocation, GroupSpec, Healing, SpecError, Template, Updating};
 use crate::ids::{GroupId, ObjectKey, PluginName};
 use crate::part::{Opaque, Part};
 use crate::tags::Tags;
@@ -69,6 +71,34 @@ pub fn group(id: GroupId, size: u32, plugin: &PluginName, properties: Opaque, ex
         size_limits: Default::default(),
         majors: Default::default(),
         discards_data: false,
+    }
+}
+
+/// An owned group that breaks a limit of all groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BeyondLimits(SpecError);
+
+impl fmt::Display for BeyondLimits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.0, self.0.remedy())
+    }
+}
+
+impl std::error::Error for BeyondLimits {}
+
+/// Checks an owned group with the constructors of a declared group. Releases before 0.6.0 did not, so the template of the `stored`
+/// group stays valid.
+pub fn check_limits(spec: &GroupSpec, stored: Option<&GroupSpec>) -> Result<(), BeyondLimits> {
+    let GroupSpec { id, allocation, template, updating, healing, .. } = spec.clone();
+    let allocation = match allocation {
+        Allocation::Size(size) => Allocation::new(Some(size), Vec::new()),
+        Allocation::LogicalIds(ids) => Allocation::new(None, ids),
+    };
+    let checked = allocation.and_then(|it| GroupSpec::new(id, it, template, updating, healing));
+    let Some(error) = checked.err().into_iter().flatten().next() else { return Ok(()) };
+    match stored.is_some_and(|it| differ_only_in_names(&it.template, &spec.template)) {
+        true => Ok(()),
+        false => Err(BeyondLimits(error)),
     }
 }
 

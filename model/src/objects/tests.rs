@@ -95,3 +95,20 @@ fn owned_groups_have_valid_and_distinct_names() {
     assert!(names.iter().all(|it| GroupId::check(it.as_str()).is_ok()), "{names:?}");
     assert_eq!(std::collections::BTreeSet::from_iter(&names).len(), names.len());
 }
+
+#[test]
+fn entries_inherit_a_limited_amount_but_a_stored_spec_is_read_whole() {
+    let key = key("resource/base").expect("a key");
+    let properties = Value::from_iter((0..100).map(|n| (format!("r{n}"), json!({}))));
+    let options = |bytes: usize| json!({"plugin": "p", "Select": {"a": "x".repeat(bytes)}});
+    assert!(check(key.clone(), properties.clone(), options(5000)).is_ok());
+    let problems = check(key.clone(), properties.clone(), options(6000)).expect_err("it is too much");
+    assert_eq!(Vec::from_iter(problems.iter().map(|it| it.path.as_str())), ["options.Select"]);
+    let document = json!({"properties": properties, "options": options(6000)});
+    let stored = ObjectSpec {
+        key,
+        document: Opaque::from_json(document.to_string()),
+        relations: Relations::default(),
+    };
+    assert!(stored.read(resource::Resources::read).0.values().all(|it| it.instance["Tags"]["a"].is_string()));
+}

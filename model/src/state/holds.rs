@@ -23,12 +23,23 @@ impl State {
             |it: &&InstanceRef| group.occupied(it).is_some_and(|it| it.recorded == context.log.index);
         let adopted =
             Vec::from_iter(instances.flat_map(|it| group.roster.with_id(it)).filter(is_new).cloned());
-        if adopted.is_empty() {
+        self.hold_for_users(id, &adopted);
+    }
+
+    /// Holds strays that are about to be destroyed, for the same reason. Since feature level 5.
+    pub(super) fn hold_given_up(&mut self, id: &GroupId, strays: &[InstanceRef]) {
+        if self.level >= 5 {
+            self.hold_for_users(id, strays);
+        }
+    }
+
+    fn hold_for_users(&mut self, id: &GroupId, instances: &[InstanceRef]) {
+        if instances.is_empty() {
             return;
         }
         let target = self.owners.get(id).cloned().unwrap_or_else(|| ObjectKey::group(id)).into();
         for key in Vec::from_iter(self.declared_users(&target).filter(holds_members)) {
-            Arc::make_mut(&mut self.objects[&key]).holds.extend(adopted.iter().cloned());
+            Arc::make_mut(&mut self.objects[&key]).holds.extend(instances.iter().cloned());
         }
     }
 }

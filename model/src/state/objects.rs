@@ -10,6 +10,7 @@ use crate::access::secret;
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::{Declaration, Origin, Verb};
 use crate::event::Kind;
+use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
 use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, PruneRequest};
@@ -155,6 +156,11 @@ impl State {
         self.revisions.insert(object.spec.key.clone(), object.revision);
     }
 
+    /// A report with such a group is refused as a whole, so a controller checks each group first.
+    pub fn check_owned_limits(&self, spec: &GroupSpec) -> Result<(), owned::BeyondLimits> {
+        owned::check_limits(spec, self.group(&spec.id).map(|it| &*it.spec))
+    }
+
     pub(super) fn report_object(
         &mut self,
         context: &mut Context<'_>,
@@ -179,6 +185,12 @@ impl State {
             object.owned.remove(from).ok_or_else(|| conflict(format!("it does not own group `{from}`")))?;
             self.rename_group(context, from, to, Some(key))?;
             object.owned.insert(to.clone());
+        }
+        for spec in changes.declare.iter().chain(&changes.amend).filter(|_| self.level >= 5) {
+            // The message is stored, so it does not depend on the wording of each limit.
+            self.check_owned_limits(spec).map_err(|_| {
+                ObjectRefusal::Invalid.because(format!("group `{}` exceeds a limit of groups", spec.id))
+            })?;
         }
         for spec in &changes.declare {
             let is_taken = self.groups.contains_key(&spec.id) || self.owners.contains_key(&spec.id);

@@ -63,6 +63,7 @@ impl State {
         if strays.fate == StrayFate::Destroyed {
             let what = format!("{} will be destroyed", counted(strays.items.len(), "stray instance"));
             context.emit(Some(id), Kind::StraysGivenUp, what);
+            self.hold_given_up(id, &Vec::from_iter(strays.items.iter().map(|it| it.instance.clone())));
         }
         self.hold_adopted(context, id, strays.items.iter().map(|it| &it.instance.id));
         Answer::Done

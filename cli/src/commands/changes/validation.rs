@@ -7,7 +7,7 @@ use api::proto as pb;
 use crate::report;
 
 /// Repeats a call while plugins are still validating its specs, which can take minutes with a large Terraform provider.
-pub(super) async fn validated<T>(call: impl AsyncFn() -> Result<T, api::Error>) -> Result<T, api::Error> {
+pub(crate) async fn validated<T>(call: impl AsyncFn() -> Result<T, api::Error>) -> Result<T, api::Error> {
     const VALIDATION_TIMEOUT: Duration = Duration::from_secs(600);
     let (began, mut is_noted) = (Instant::now(), false);
     loop {

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The properties of each kind. `%` stands for a number that can change.
-fn properties(kind: &str) -> &'static str {
+pub(super) fn properties(kind: &str) -> &'static str {
     match kind {
         "group" => {
             "{Allocation: {Size: 1}, Instance: {Plugin: simulator/compute, Properties: {v: %}}, Flavor: {Plugin: vanilla}}"

@@ -105,6 +105,70 @@ async fn a_member_stays_while_its_load_balancer_cannot_deregister_it() {
     cluster.settles("web", 1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_load_balancer_that_has_left_the_spec_delays_nothing() {
+    let cluster = Cluster::of(1).await;
+    let simulated = Arc::new(simulator(&cluster).load_balancer("lb2"));
+    let serve = || {
+        let plugin = spi::Plugin::default().with_load_balancer("lb2", simulated.clone());
+        spi::serve(&cluster.plugins_dir(), "edge", plugin).expect("it is served")
+    };
+    let one = spec("web", "lb1", 80);
+    let (_, entry) = one.split_once("properties:\n").expect("an entry");
+    let both = format!("{one}{}", entry.replace("simulator/lb1", "edge/lb2"));
+    let stack = |size, ingress: &str| format!("{}---\n{ingress}", group("web", size, "v1"));
+    for returns in [true, false] {
+        let edge = serve();
+        run(&cluster, 0, "apply -", &stack(3, &both));
+        until("both serve", async || (simulated.backends().await.ok()?.len() == 3).then_some(())).await;
+        drop(edge);
+        until_shown(&cluster, "ingress/web", "Stalled").await;
+        apply(&cluster, &stack(1, &one));
+        assert_eq!(instances(&cluster, "compute").await.len(), 1);
+        until_shown(&cluster, "ingress/web", "was given up").await;
+        if returns {
+            let _edge = serve();
+            until("it is cleaned up", async || ports(&*simulated).await.is_empty().then_some(())).await;
+            assert_eq!(simulated.backends().await, Ok(Vec::new()));
+        }
+    }
+    run(&cluster, 0, "delete ingress/web --yes --wait", "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restore_a_destroyed_stray_is_deregistered_and_a_lost_backend_is_named() {
+    let mut cluster = Cluster::of(1).await;
+    let balancer = simulator(&cluster).load_balancer("lb1");
+    let stack = |size| format!("{}---\n{}", group("web", size, "v1"), spec("web", "lb1", 80));
+    apply(&cluster, &stack(1));
+    let member = instances(&cluster, "compute").await.remove(0).id;
+    let file = cluster.path().join("web.backup").display().to_string();
+    run(&cluster, 0, &format!("backup {file}"), "");
+    apply(&cluster, &stack(3));
+    cluster.kill(0);
+    let lost =
+        instances(&cluster, "compute").await.into_iter().find(|it| it.id != member).expect("a newer one");
+    lose(&cluster, "compute", &lost).await;
+    let (data, address) = (cluster.data(0).display().to_string(), cluster.address(0));
+    run(
+        &cluster,
+        0,
+        &format!("restore {file} --data-dir {data} --name m1 --advertise {address} --yes --replace"),
+        "",
+    );
+    cluster.start(0);
+    cluster.leader().await;
+    until("the stray is destroyed", async || {
+        cluster.run(&["group", "destroy-strays", "web", "--yes"], b"");
+        (instances(&cluster, "compute").await.len() == 1).then_some(())
+    })
+    .await;
+    let mut expected = vec![member, lost.id.clone()];
+    expected.sort();
+    assert_eq!(balancer.backends().await, Ok(expected));
+    until_shown(&cluster, "ingress/web", lost.id.as_str()).await;
+}
+
 struct Source(Mutex<Result<Vec<Route>, Error>>);
 
 #[async_trait::async_trait]

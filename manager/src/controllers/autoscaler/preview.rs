@@ -94,7 +94,8 @@ async fn ask<W: World>(world: &W, spec: &Autoscaler, groups: &[&GroupState], pre
         }
     }
     if let Some(group) = groups.first().filter(|_| spec.warm_pool > 0) {
-        match world.can_suspend(&group.spec.template.instance.plugin).await {
+        let plugin = &group.spec.template.instance.plugin;
+        match world.can_suspend(plugin).await {
             Ok(()) => {}
             Err(error) if error.class == Class::InvalidSpec => {
                 preview.problems.push(format!(
@@ -102,7 +103,7 @@ async fn ask<W: World>(world: &W, spec: &Autoscaler, groups: &[&GroupState], pre
                     error.message
                 ));
             }
-            Err(error) => preview.absent.push(format!("WarmPool: {}", error.message)),
+            Err(error) => preview.add_absent(plugin, "WarmPool".to_owned(), error.message),
         }
     }
 }

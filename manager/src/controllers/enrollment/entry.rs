@@ -95,6 +95,7 @@ impl Builder {
         let group =
             owned::group(owned::group_id(&self.owner, name), 1, &spec.plugin, properties, as_data(&extras));
         budget::charge_output(size(&group));
+        owned::check_limits(&group, None).map_err(|why| why.to_string())?;
         self.stored_bytes += size(&group);
         Ok(group)
     }

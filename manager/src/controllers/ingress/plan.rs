@@ -13,7 +13,16 @@ use super::handover::{Heir, OFFERED, Successor, TAKEN};
 use super::ports::with_port;
 use super::record::{BackendKey, Ownership, Records, record_name};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry};
+use crate::budget;
 use crate::controllers::status::{BackendTarget, Item, Progress};
+
+/// What one backend of one route is charged as. A pass has a record and a status item for each.
+const BACKEND_COST: usize = 256;
+
+/// Fails if so many backends, added up over all routes, exceed the budget.
+pub(super) fn charge_backends(count: usize) -> Result<(), budget::Exceeded> {
+    budget::charge_processed(count.saturating_mul(BACKEND_COST))
+}
 
 /// When this leader deregistered each backend that is still recorded.
 pub(super) type Drains = BTreeMap<BackendKey, Instant>;
@@ -103,12 +112,13 @@ fn is_same(one: &Route, other: &Route) -> bool {
 }
 
 impl<'a> Inputs<'a> {
-    pub(super) fn plan(&self) -> Steps {
+    pub(super) fn plan(&self) -> Result<Steps, budget::Exceeded> {
         let mut steps = Steps { records: self.records.clone(), ..Steps::default() };
         let entries = self.wanted.balancers.get(self.name).map_or(&[][..], |it| &it.0);
         let routed = self.plan_routes(entries, &mut steps);
         let pools =
             if self.actual.shared_backends { [(0, entries.iter().collect())].into() } else { routed.clone() };
+        charge_backends(pools.values().flatten().map(|it| it.backends.len()).sum())?;
         let capacities = self.plan_wanted_backends(&pools, &mut steps);
         steps.carrying = capacities.iter().filter(|(_, it)| it.is_enough()).map(|(pool, _)| *pool).collect();
         self.plan_adopted_backends(&pools, &mut steps);
@@ -134,7 +144,7 @@ impl<'a> Inputs<'a> {
             }
             steps.items.push(Progress::Converging.of(claim(self.name, *port), "being removed"));
         }
-        steps
+        Ok(steps)
     }
 
     /// The object that takes over a route which this one no longer wants.
@@ -354,9 +364,17 @@ mod tests {
     }
 
     fn plan_for(entries: Vec<WantedEntry>, records: &Records, actual: &BalancerState) -> Steps {
+        try_plan(entries, records, actual).expect("it is within the budget")
+    }
+
+    fn try_plan(
+        entries: Vec<WantedEntry>,
+        records: &Records,
+        actual: &BalancerState,
+    ) -> Result<Steps, budget::Exceeded> {
         let name = PluginName::from("lb");
         Inputs {
-            state: &State { level: 4, ..State::default() },
+            state: &State { level: 5, ..State::default() },
             key: &model::objects::key("ingress/web").expect("a key"),
             name: &name,
             wanted: &Wanted {
@@ -373,6 +391,20 @@ mod tests {
             drain_timeout: Duration::ZERO,
         }
         .plan()
+    }
+
+    #[tokio::test]
+    async fn the_backends_of_all_routes_together_have_a_budget() {
+        let route = |port| Route { load_balancer_port: port, ..Route::default() };
+        let routes = (1..=1000).map(|it| RouteConfig { route: route(it), check: None, is_discovered: false });
+        let backends = (0..1000).map(|it| (it.to_string(), (String::new(), None)));
+        let entry =
+            WantedEntry { routes: routes.collect(), backends: backends.collect(), ..WantedEntry::default() };
+        for shared_backends in [true, false] {
+            let actual = BalancerState { shared_backends, ..BalancerState::default() };
+            let planned = async { try_plan(vec![entry.clone()], &Records::default(), &actual).is_ok() };
+            assert_eq!(budget::within(planned).await.0.ok(), shared_backends.then_some(true));
+        }
     }
 
     #[test]

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use model::PluginName;
 use model::objects::ingress::{Entry, Ingress, Route, claim};
+use model::problem::excerpt;
 use spi::Class;
 
+use super::plan::charge_backends;
 use super::wanted::{resolved, route_of};
 use crate::controllers::controller::{Preview, Proposal};
 use crate::controllers::selector::KeySelector;
@@ -23,6 +25,10 @@ fn routes(spec: &Ingress) -> BTreeMap<String, (&Route, &Entry)> {
 pub(super) async fn of<W: World>(spec: &Ingress, proposal: &Proposal<'_, W>) -> Preview {
     let mut preview = Preview::default();
     preview.problems.extend(KeySelector::new(spec.key_selector.clone()).problem());
+    let registrations = |it: &Entry| it.routes.len() * (it.groups.len() + it.instances.len());
+    if charge_backends(spec.entries.iter().map(registrations).sum()).is_err() {
+        return preview;
+    }
     let stored = proposal.stored().map(|it| it.read(Ingress::read));
     let (old, new) = (stored.as_ref().map(routes).unwrap_or_default(), routes(spec));
     preview
@@ -37,7 +43,8 @@ pub(super) async fn of<W: World>(spec: &Ingress, proposal: &Proposal<'_, W>) -> 
         if !old.get(name).is_some_and(is_same) {
             let backends: Vec<String> =
                 entry.groups.iter().map(|it| it.key.path()).chain(entry.instances.iter().cloned()).collect();
-            let backends = if backends.is_empty() { "no backend".to_owned() } else { backends.join(", ") };
+            let backends =
+                if backends.is_empty() { "no backend".to_owned() } else { excerpt(&backends.join(", ")) };
             preview.actions.push(format!(
                 "route {name} ({}) to port {} of {backends}",
                 route.listen_protocol, route.port
@@ -105,6 +112,8 @@ async fn ask<W: World>(
         }
         Ok(_) => {}
         Err(error) if error.class == Class::InvalidSpec => preview.problems.push(format!("{name}: {error}")),
-        Err(error) => preview.absent.push(format!("load balancer `{name}` does not answer: {error}")),
+        Err(error) => {
+            preview.add_absent(&name, format!("load balancer `{name}` does not answer"), error.to_string())
+        }
     }
 }

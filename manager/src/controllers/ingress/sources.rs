@@ -193,7 +193,9 @@ impl Sources {
     }
 
     fn add_held(&mut self, view: &GroupView, object: &ObjectState, entry: &WantedEntry, wanted: &mut Wanted) {
-        for member in view.state.members().filter(|it| object.holds.contains(*it)) {
+        for member in
+            view.state.members().chain(view.former_members()).filter(|it| object.holds.contains(*it))
+        {
             let id = match view.listed(member).map(|it| self.selector.key(it)) {
                 Some(Ok(id)) if !entry.backends.contains_key(&id) => Some(id),
                 None if view.listed_at(member).is_none() => None,

@@ -1,4 +1,4 @@
-//! The holds that the state has added for adopted members. Such a hold must stay until every load balancer has been searched for the
+//! The holds that the state has added for adopted members and for strays that are being destroyed. Such a hold must stay until every load balancer has been searched for the
 //! member, also if one of them has drained the member and the leader then changes.
 //!
 //! Since feature level 4, each such member has a record whose name is the JSON list `["unchecked", PLUGIN, ID]`.
@@ -51,9 +51,10 @@ impl Unchecked {
         let may_serve = |name: &PluginName, member: &InstanceRef| {
             let groups =
                 wanted.balancers.get(name).into_iter().flat_map(|it| &it.0).flat_map(|it| &it.groups);
-            groups
-                .filter_map(|it| state.group(it).filter(|it| it.occupied(member).is_some()))
-                .any(|it| !silent.contains(name) || !is_removed_as_failed(it, member))
+            groups.filter_map(|it| state.group(it)).any(|group| match group.occupied(member) {
+                Some(_) => !silent.contains(name) || !is_removed_as_failed(group, member),
+                None => !silent.contains(name) && group.given_up.contains_key(member),
+            })
         };
         self.0.retain(|it| unlisted.contains(it) || skipped.iter().any(|name| may_serve(name, it)));
     }

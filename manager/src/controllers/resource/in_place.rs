@@ -70,19 +70,22 @@ impl InPlace {
         group: GroupSpec,
     ) -> Result<Item, String> {
         let (world, from, to) = (context.world(), &view.state.spec.template, &group.template);
-        let stalled = |why: &str| Progress::Stalled.of(name, format!("cannot be changed: {why}"));
+        let unfinished = |why: &str| match why.ends_with(spi::STILL_RUNNING) {
+            true => Progress::Converging.of(name, format!("changing: {why}")),
+            false => Progress::Stalled.of(name, format!("cannot be changed: {why}")),
+        };
         if view.state.paused.is_some() {
             return Ok(view.item(name));
         }
         if let Some(rejection) = world.validate(&group).await.first() {
-            return Ok(self.retry_later(stalled(&rejection.message)));
+            return Ok(self.retry_later(unfinished(&rejection.message)));
         }
         let member = view.members().next().filter(|_| context.state.level >= 4);
         match (world.plan_change(from, to).await, member) {
-            (Err(error), _) => return Ok(self.retry_later(stalled(&error.message))),
+            (Err(error), _) => return Ok(self.retry_later(unfinished(&error.message))),
             (Ok(ChangeMethod::InPlace), Some(member)) => {
                 if let Err(error) = world.reconfigure(&member.instance, from, to, context.lease()).await {
-                    return Ok(self.retry_later(stalled(&error.message)));
+                    return Ok(self.retry_later(unfinished(&error.message)));
                 }
                 context.request_listing(&member.instance.plugin);
                 let events = vec![format!("updated {name} in place")];

@@ -153,7 +153,10 @@ impl<'a> Planner<'a> {
         }
         let group = match resource.depends.iter().find(|it| !self.ready.contains(it.as_str())) {
             Some(other) => Err(format!("waiting for `{other}`")),
-            None => group_of(self.state, &self.object.spec.key, name, resource),
+            None => group_of(self.state, &self.object.spec.key, name, resource).and_then(|group| {
+                self.state.check_owned_limits(&group).map_err(|why| why.to_string())?;
+                Ok(group)
+            }),
         };
         let output =
             self.records.get(name).filter(|_| view.is_some()).map(|it| it.output.clone()).unwrap_or_default();

@@ -95,11 +95,10 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
                             !follows && other.as_ref().is_ok_and(|it| creates_first(resource, *it, state));
                         let order = if is_first { ", creating the new one first" } else { "" };
                         preview.actions.push(format!("replace {name} ({}){order}", resource.plugin));
-                        preview.absent.extend(
-                            other.err().map(|it| {
-                                format!("{name}: cannot tell whether it can change in place: {it}")
-                            }),
-                        );
+                        if let Err(error) = other {
+                            let what = format!("{name}: cannot tell whether it can change in place");
+                            preview.add_absent(&resource.plugin, what, error.to_string());
+                        }
                         renewed.insert(name);
                         check_replacement(name, resource, held_data, proposal, &mut preview);
                     }
@@ -114,8 +113,8 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
             continue;
         }
         match group {
-            Ok(group) => proposal.validate(name, group, true, &mut preview).await,
-            Err(_) => proposal.find_plugin(name, &resource.plugin, &mut preview).await,
+            Ok(group) => proposal.validate(name, group, true, &mut preview),
+            Err(_) => proposal.find_plugin(name, &resource.plugin, &mut preview),
         }
     }
     preview

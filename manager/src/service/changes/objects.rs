@@ -10,9 +10,11 @@ use model::{GroupSpec, State};
 use serde_json::Value;
 
 use super::groups::MAX_CONCURRENT_VALIDATIONS;
-use crate::controllers::controller::{Preview, Proposal};
+use crate::budget;
+use crate::controllers::controller::{Absent, Preview, Proposal};
 use crate::controllers::registry;
 use crate::service::Service;
+use crate::world::World;
 
 /// A controller keeps its spec parsed, where a value can take a hundred times the memory of its text.
 const MAX_VALUES: usize = 500_000;
@@ -69,11 +71,37 @@ fn is_respelled(stored: &ObjectSpec, new: &ObjectSpec) -> bool {
         && api::object_spec_from(&api::object_spec(stored)).is_ok_and(|it| it.document == new.document)
 }
 
+/// An error travels in a header, whose size is limited.
+const MAX_LINES_IN_ERROR: usize = MAX_PROBLEMS / 10;
+
+pub(super) fn too_expensive(why: budget::Exceeded) -> Error {
+    Error::new(Code::Invalid, why.to_string())
+        .remedy("simplify the objects, or apply fewer at a time; nothing was changed")
+}
+
 impl Service {
-    /// Also adds the claims that depend on a plugin's answer to the objects.
+    /// Asks the plugins about the owned groups of the previews. A slow plugin costs its time once, not once for each group.
+    async fn validate_owned(&self, previews: &mut [Preview]) {
+        let mut all = Vec::new();
+        for (at, preview) in previews.iter_mut().enumerate() {
+            all.extend(preview.validations.drain(..).map(|it| (at, it)));
+        }
+        for batch in all.chunks(MAX_CONCURRENT_VALIDATIONS) {
+            let mut pending = Vec::new();
+            for (_, validation) in batch {
+                pending.push(self.world.validate(&validation.group));
+            }
+            for ((at, validation), rejections) in batch.iter().zip(join_all(pending).await) {
+                previews[*at].add_rejections(validation, rejections);
+            }
+        }
+    }
+
+    /// Also adds the claims that depend on a plugin's answer to the objects. The request has `groups` groups.
     pub(super) async fn check_objects(
         &self,
         objects: &mut [ObjectDeclaration],
+        groups: usize,
         (before, after): (&State, &State),
         allow_missing: bool,
         asks_plugins: bool,
@@ -91,24 +119,39 @@ impl Service {
             for it in batch {
                 pending.push(preview(it));
             }
-            previews.extend(join_all(pending).await);
+            let mut of_batch = join_all(pending).await;
+            budget::check().map_err(too_expensive)?;
+            self.validate_owned(&mut of_batch).await;
+            previews.extend(of_batch);
             // Previews that call no plugin never wait, and would keep this thread from the reconcilers.
             tokio::task::yield_now().await;
         }
         let (mut changes, mut problems, mut absent) = (Vec::new(), Vec::new(), Vec::new());
-        for (ObjectDeclaration { spec, repair, allow_data_loss, lost_parts, .. }, preview) in
-            objects.iter_mut().zip(previews)
-        {
+        let mut objections = Vec::new();
+        for (at, (object, preview)) in objects.iter_mut().zip(previews).enumerate() {
+            let ObjectDeclaration { spec, repair, allow_data_loss, lost_parts, .. } = object;
             let (name, stored) = (spec.key.path(), before.objects.get(&spec.key));
             let named = |list: &[String]| list.iter().map(|it| format!("{name}: {it}")).collect::<Vec<_>>();
             let unchanged = stored.filter(|it| it.spec.document == spec.document);
             // They stay while the plugin that they depend on does not answer.
             spec.relations.claims.extend(
-                unchanged.into_iter().flat_map(|it| it.spec.relations.claims.clone()).chain(preview.claims),
+                unchanged
+                    .into_iter()
+                    .flat_map(|it| it.spec.relations.claims.clone())
+                    .chain(preview.claims.into_vec()),
             );
             problems.extend(named(&preview.problems));
             problems.extend(named(stored.and_then(|it| super::misnamed::find(&it.spec, spec)).as_slice()));
-            absent.extend(named(&preview.absent));
+            let unanswered =
+                Vec::from_iter(preview.absent.iter().map(|it| format!("{}: {}", it.what, it.cause)));
+            absent.extend(named(&unanswered));
+            objections.extend(preview.absent.into_iter().map(|Absent { plugin, cause, .. }| pb::Objection {
+                item: (groups + at) as u32,
+                plugin: plugin.to_string(),
+                absent: true,
+                cause,
+                ..Default::default()
+            }));
             let status = stored.and_then(|it| self.assessments.current_status(it));
             let pending = status.iter().flat_map(|it| &it.items).filter(|it| it.awaits_consent);
             let mut warnings = Vec::from_iter(pending.clone().map(|it| {
@@ -123,7 +166,7 @@ impl Service {
                 *lost_parts = preview.data_loss.iter().chain(pending.map(|it| &it.name)).cloned().collect();
                 lost_parts.extend(stored.into_iter().flat_map(|it| confirmed_parts(before, it)));
             }
-            warnings.extend(preview.absent.into_iter().chain(preview.warnings));
+            warnings.extend(unanswered.into_iter().chain(preview.warnings.into_vec()));
             if stored.is_some_and(|it| it.paused.is_some()) && unchanged.is_none() {
                 warnings.push("it is paused, so the change takes effect after `infrakit resume`".to_owned());
             }
@@ -133,17 +176,16 @@ impl Service {
                 stored_revision: stored.map_or(0, |it| it.revision.0),
                 revision: 0,
                 unchanged: unchanged.is_some(),
-                actions: if unchanged.is_some() { Vec::new() } else { preview.actions },
-                data_loss: preview.data_loss,
+                actions: if unchanged.is_some() { Vec::new() } else { preview.actions.into_vec() },
+                data_loss: preview.data_loss.into_vec(),
                 warnings: named(&warnings),
                 name,
             });
         }
         let joined = |mut list: Vec<String>| {
             list.dedup();
-            // An error travels in a header, whose size is limited.
             list.iter()
-                .take(MAX_PROBLEMS / 10)
+                .take(MAX_LINES_IN_ERROR)
                 .map(|it| model::problem::excerpt(it))
                 .collect::<Vec<_>>()
                 .join("\n")
@@ -154,8 +196,10 @@ impl Service {
             );
         }
         if !absent.is_empty() && !allow_missing {
-            return Err(Error::new(Code::PluginUnavailable, joined(absent))
-                .remedy("start the plugin if it is not running and try again, or pass --allow-missing-plugins; nothing was changed"));
+            objections.truncate(MAX_LINES_IN_ERROR);
+            let error = Error::new(Code::PluginUnavailable, joined(absent))
+                .remedy("start the plugin if it is not running and try again, or pass --allow-missing-plugins; nothing was changed");
+            return Err(Error { objections, ..error });
         }
         Ok(changes)
     }

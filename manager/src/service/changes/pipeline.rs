@@ -164,11 +164,15 @@ impl Service {
             before.state.dry_run(before.index, self.clock.now(), it.change()).map_err(|it| refused(&it))
         };
         let after = dry_run(&checked)?;
-        let previews = self.check_objects(&mut checked.objects, (state, &after), allow_missing, asks_plugins);
-        checked.changes = budget::within(previews).await.0.map_err(|why| {
-            Error::new(Code::Invalid, why.to_string())
-                .remedy("simplify the templates, or apply fewer objects at a time; nothing was changed")
-        })??;
+        let group_count = checked.groups.len();
+        let previews = self.check_objects(
+            &mut checked.objects,
+            group_count,
+            (state, &after),
+            allow_missing,
+            asks_plugins,
+        );
+        checked.changes = budget::within(previews).await.0.map_err(objects::too_expensive)??;
         for (object, change) in
             checked.objects.iter().zip(&checked.changes).filter(|it| !it.1.data_loss.is_empty())
         {

@@ -161,6 +161,48 @@ fn an_adopted_member_is_held_for_its_ingress_from_level_4() {
 }
 
 #[test]
+fn an_owned_group_has_the_limits_of_a_group_from_level_5_unless_its_template_is_stored() {
+    let group = |logical_id: usize, properties: usize| {
+        let extras = json!({"LogicalID": "x".repeat(logical_id)});
+        let properties = json!({"a": "x".repeat(properties)});
+        let [properties, extras] = [properties, extras].map(|it| crate::Opaque::from_json(it.to_string()));
+        objects::owned::group("resource.base.a".into(), 1, &"p".into(), properties, extras)
+    };
+    let declared =
+        |it| report("resource/base", 1, ReportedChanges { declare: vec![it], ..Default::default() });
+    let amended = |it| report("resource/base", 1, ReportedChanges { amend: vec![it], ..Default::default() });
+    for (logical_id, properties) in [(256, 1), (1, GroupSpec::LARGEST)] {
+        let mut machine = with_web();
+        machine.apply(declare([object("resource/base", json!({"a": {"plugin": "p"}}))]));
+        let stored = group(logical_id, properties);
+        machine.state.level = 5;
+        assert_eq!(why(machine.apply(declared(stored.clone()))), Some(ObjectRefusal::Invalid));
+        machine.state.level = 4;
+        assert_eq!(machine.apply(declared(stored.clone())), Answer::Done);
+        machine.state.level = 5;
+        assert_eq!(machine.apply(amended(stored)), Answer::Done);
+        assert_eq!(
+            why(machine.apply(amended(group(logical_id, properties + 1)))),
+            Some(ObjectRefusal::Invalid)
+        );
+    }
+}
+
+#[test]
+fn a_stray_that_is_destroyed_is_held_for_its_ingress_from_level_5() {
+    use crate::command::{Stray, StrayFate, Strays};
+    for level in [4, 5] {
+        let mut machine = with_web();
+        machine.state.level = level;
+        let instance = crate::InstanceRef { plugin: "p".into(), id: "stray".into() };
+        let items = vec![Stray { instance: instance.clone(), slot: None, template: Revision(1) }];
+        let strays = Strays { group: "web".into(), fate: StrayFate::Destroyed, items };
+        assert_eq!(machine.apply(Change::Strays(strays)), Answer::Done);
+        assert_eq!(machine.state.holders(&instance).count(), usize::from(level == 5));
+    }
+}
+
+#[test]
 fn a_restored_deletion_of_a_volume_is_paused_with_its_object() {
     let (mut machine, volume) = (with_web(), key("resource/base"));
     machine.state.level = 4;
