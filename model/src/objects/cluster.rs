@@ -2,6 +2,7 @@
 //! together with them. The stored object keeps the values that were resolved for it.
 
 mod backups;
+mod capacity;
 mod change;
 mod image_source;
 mod pool;
@@ -18,6 +19,7 @@ use super::spec::{Kind, Relations};
 use crate::ids::{GroupId, ObjectKey, PluginName};
 
 pub use backups::{BackupLocation, Backups};
+pub use capacity::{RangeShortage, peak_machines};
 pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
 pub use image_source::ImageSource;
 pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};

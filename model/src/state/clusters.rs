@@ -1,15 +1,17 @@
 //! The rules for a `cluster` object and its groups, which hold for every client.
 
+use std::collections::BTreeSet;
+
 use super::State;
 use super::object_state::ObjectState;
 use crate::access::secret::SecretName;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{Change, Declaration, Verb};
-use crate::ids::ObjectKey;
+use crate::ids::{GroupId, ObjectKey};
 use crate::objects::ObjectSpec;
 use crate::objects::change::ObjectDeclaration;
 use crate::objects::cluster::{
-    Backups, Cluster, ConfirmedBy, Requirement, check_change, check_flavor_change, is_cluster,
+    Backups, Cluster, ConfirmedBy, Requirement, check_change, check_flavor_change, is_cluster, peak_machines,
 };
 
 fn invalid(key: &ObjectKey, why: impl std::fmt::Display) -> Refusal {
@@ -23,14 +25,18 @@ impl State {
             return Ok(());
         }
         match change {
-            Change::Declare { items } => self.check_control_plane(items),
+            Change::Declare { items } => {
+                self.check_control_plane(items)?;
+                self.check_ranges(None, items)
+            }
             Change::DeclareObjects { objects, groups, renames, .. } => {
                 if let Some(key) = renames.objects.keys().find(|it| is_cluster(it)) {
                     return Err(invalid(key, "a cluster cannot be renamed"));
                 }
                 let mut clusters = objects.iter().filter(|it| is_cluster(&it.spec.key));
                 clusters.try_for_each(|it| self.check_cluster_change(it))?;
-                self.check_control_plane(groups)
+                self.check_control_plane(groups)?;
+                self.check_ranges(objects.iter().map(|it| &it.spec).find(|it| is_cluster(&it.key)), groups)
             }
             _ => Ok(()),
         }
@@ -78,6 +84,70 @@ impl State {
             }
             _ => false,
         }
+    }
+
+    /// The stored cluster, if one of these groups is among its pools.
+    fn cluster_with<'a>(&self, groups: impl IntoIterator<Item = &'a GroupId>) -> Option<&ObjectSpec> {
+        let spec = &self.stored_cluster()?.spec;
+        let is_pool = |it: &GroupId| spec.relations.uses.contains(&ObjectKey::group(it).into());
+        groups.into_iter().any(is_pool).then_some(spec)
+    }
+
+    fn stored_peak(&self, group: &GroupId) -> u64 {
+        self.group(group).map_or(0, |it| peak_machines(&it.spec, it.spec.allocation.count()))
+    }
+
+    /// Checks that the address ranges hold the pools after a declaration of the cluster, or of some of its groups.
+    fn check_ranges(&self, cluster: Option<&ObjectSpec>, groups: &[Declaration]) -> Result<(), Refusal> {
+        let declared = || groups.iter().filter_map(|it| it.spec.as_group());
+        let Some(spec) = cluster.or_else(|| self.cluster_with(declared().map(|it| &it.id))) else {
+            return Ok(());
+        };
+        self.check_growth(spec, |id| {
+            let new = declared().find(|it| it.id == *id)?;
+            let kept = self
+                .group(id)
+                .filter(|_| new.size_limits.keeps_size)
+                .map_or(0, |it| it.spec.allocation.count());
+            Some(peak_machines(new, new.allocation.count().max(kept)))
+        })
+    }
+
+    /// The same for a new size of one group.
+    pub(super) fn check_ranges_for_size(&self, id: &GroupId, size: u32) -> Result<(), Refusal> {
+        let Some(group) = self.group(id).filter(|_| self.level >= 5) else { return Ok(()) };
+        let peak = peak_machines(&group.spec, size as usize);
+        match self.cluster_with([id]) {
+            Some(spec) if peak > self.stored_peak(id) => {
+                self.check_growth(spec, |it| (it == id).then_some(peak))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses only what makes a shortage worse, so that a cluster whose range is too small already stays operable.
+    fn check_growth(
+        &self,
+        spec: &ObjectSpec,
+        new_peak: impl Fn(&GroupId) -> Option<u64>,
+    ) -> Result<(), Refusal> {
+        let new = spec.read(Cluster::read);
+        let old = self.running_cluster(&spec.key);
+        let is_restore = old.is_none() && new.groups.first().is_some_and(|it| self.group(it).is_some());
+        if is_restore {
+            return Ok(());
+        }
+        // A removed pool keeps its machines until the other pools are ready.
+        let pools = BTreeSet::from_iter(old.iter().chain([&new]).flat_map(|it| &it.groups));
+        let before = pools.iter().map(|it| self.stored_peak(it)).sum();
+        let after = pools.iter().map(|it| new_peak(it).unwrap_or_else(|| self.stored_peak(it))).sum();
+        let earlier = old.as_ref().map(|it| it.range_shortages(before)).unwrap_or_default();
+        let Some(shortage) = new.range_shortages(after).into_iter().find(|it| it.is_worse_than(&earlier))
+        else {
+            return Ok(());
+        };
+        let remedy = "the range cannot change once the cluster exists, so lower a pool's Size, Max or Updating.MaxSurge";
+        Err(invalid(&spec.key, format!("{shortage}; {remedy}")))
     }
 
     fn check_control_plane(&self, groups: &[Declaration]) -> Result<(), Refusal> {

@@ -43,6 +43,9 @@ impl State {
         if let Some(refusal) = group.refuse_size(size) {
             return Answer::Refused(refusal);
         }
+        if let Err(refusal) = self.check_ranges_for_size(id, size) {
+            return Answer::Refused(refusal);
+        }
         if group.holds_data && (size as usize) < group.staying().min(group.desired()) {
             return Answer::Refused(
                 ObjectRefusal::DataLoss.because(format!("a smaller size destroys data of group `{id}`")),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::objects::cluster::PoolSize;
+use model::objects::cluster::{PoolSize, peak_machines};
 use model::objects::reference;
 use model::objects::resource::Resources;
 use model::{Opaque, PluginName};
@@ -74,6 +74,15 @@ pub(super) async fn run(
     program::check(&targets)?;
     declared.findings().flat_map(|it| it.warnings).chain(expansion.warnings).for_each(|it| report::warn(&it));
     Ok(declared)
+}
+
+/// The managers' own check of a new cluster, before one of them runs. A restore has to take its ranges as they are.
+pub(super) fn check_ranges(file: &ClusterFile, declared: &Declared) -> Result<(), Failure> {
+    let machines = declared.specs.iter().map(|it| peak_machines(it, it.allocation.count())).sum();
+    let Some(shortage) = file.cluster.range_shortages(machines).into_iter().next() else { return Ok(()) };
+    Err(file.invalid(shortage.to_string()).remedy(
+        "choose a larger range with room to grow, because it cannot change later; nothing was changed",
+    ))
 }
 
 fn without_references(properties: &Opaque) -> Opaque {

@@ -65,7 +65,11 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
     let start = Start::of(&file, &record, &assets)?;
     let mut declared = None;
     if start != Start::Continue || record.phase == Phase::Creating {
-        declared = Some(checks::run(&mut file, &account, Default::default(), global).await?);
+        let checked = checks::run(&mut file, &account, Default::default(), global).await?;
+        if start != Start::Continue {
+            checks::check_ranges(&file, &checked)?;
+        }
+        declared = Some(checked);
         credentials::check_storage(&file.name, file.cluster.backups.as_ref()).await?;
     }
     let plan = match &declared {

@@ -146,6 +146,7 @@ async fn check(file: &mut ClusterFile, global: &Global) -> Result<(Account, Stri
             .remedy("run the command again"));
     }
     let declared = checks::run(file, &account, Default::default(), global).await?;
+    checks::check_ranges(file, &declared)?;
     let steps = Step::ALL.map(Step::name).join(", ");
     Ok((
         account,

@@ -103,3 +103,101 @@ fn a_cluster_cannot_be_renamed() {
     }
     assert!(refusal(&mut with_cluster(5), change).contains("cannot be renamed"));
 }
+
+/// A Kubernetes cluster with three control-plane machines, and a pool of this size.
+fn with_pool(fields: Value, workers: GroupSpec) -> Change {
+    let mut properties = json!({
+        "Kubernetes": {"Version": "1.34.3", "PodSubnet": "10.42.0.0/21"},
+        "Provider": {"Plugin": "hetzner", "Location": "nbg1"},
+        "Access": {"SSHKey": "key.pub"},
+    });
+    properties.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let options = json!({"Groups": ["prod-control-plane", workers.id.as_str()]});
+    let (cluster, _) = check(key("cluster/prod").unwrap(), properties, options).unwrap();
+    Change::DeclareObjects {
+        objects: vec![cluster.into()],
+        groups: [spec("prod-control-plane", Allocation::Size(3)), workers].map(Declaration::of).into(),
+        origin: Default::default(),
+        prune: None,
+        renames: Renames::default(),
+    }
+}
+
+fn pool(size: u32) -> GroupSpec {
+    spec("prod-general", Allocation::Size(size))
+}
+
+fn scale(size: u32) -> Change {
+    Change::Resize { group: "prod-general".into(), size, if_revision: None }
+}
+
+fn at_level(level: u32) -> Machine {
+    let mut machine = Machine::new();
+    machine.state.level = level;
+    machine
+}
+
+#[test]
+fn no_change_lets_the_pools_outgrow_the_pod_range() {
+    let expected = "Kubernetes.PodSubnet: 10.42.0.0/21 has room for 8 Nodes (each takes a /24), but the pools can have 9";
+    let mut machine = at_level(5);
+    assert!(refusal(&mut machine, with_pool(json!({}), pool(4))).contains(expected));
+    assert_eq!(refusal(&mut machine, with_pool(json!({}), pool(2))), "");
+    let mut autoscaled = pool(2);
+    autoscaled.size_limits.max = Some(4);
+    let mut surging = pool(3);
+    surging.updating.max_surge = Some(crate::group::spec::Amount::Members(2));
+    for change in [
+        scale(4),
+        with_pool(json!({}), pool(4)),
+        with_pool(json!({}), autoscaled),
+        with_pool(json!({}), spec("prod-renamed", Allocation::Size(1))),
+        Change::Declare { items: vec![Declaration::of(surging)] },
+    ] {
+        let message = refusal(&mut machine, change);
+        assert!(message.contains(expected), "{message}");
+    }
+    assert_eq!(refusal(&mut machine, scale(3)), "");
+}
+
+#[test]
+fn a_cluster_whose_range_is_too_small_can_do_everything_but_grow() {
+    let mut machine = at_level(4);
+    assert_eq!(refusal(&mut machine, with_pool(json!({}), pool(9))), "");
+    machine.state.level = 5;
+    assert_eq!(refusal(&mut machine, with_pool(json!({"TestImage": "other"}), pool(9))), "");
+    assert_eq!(refusal(&mut machine, scale(8)), "");
+    assert!(refusal(&mut machine, scale(9)).contains("has room for 8 Nodes"));
+    let rebuild = crate::state::Rebuild {
+        control_plane: &"prod-control-plane".into(),
+        old_machines: &[],
+        resources: &key("resource/prod").unwrap(),
+        is_gone: &|_| false,
+    };
+    machine.state.begin_rebuild(&rebuild, LogId::default());
+    assert_eq!(refusal(&mut machine, with_pool(json!({}), pool(9))), "");
+    machine.state.forget_for_relocation(&[key("cluster/prod").unwrap(), ObjectKey::group(&pool(0).id)], true);
+    assert_eq!(refusal(&mut machine, with_pool(json!({}), pool(9))), "");
+}
+
+#[test]
+fn the_capacity_follows_the_node_mask_the_cni_and_the_network() {
+    let kubernetes = |field: &str, value: Value| json!({"Kubernetes": {"Version": "1.34.3", "PodSubnet": "10.42.0.0/21", field: value}});
+    let arguments = json!({"extraArgs": [{"name": "node-cidr-mask-size", "value": "26"}]});
+    let mask = kubernetes(
+        "Properties",
+        json!({"Kubeadm": {"ClusterConfiguration": {"controllerManager": arguments}}}),
+    );
+    let network =
+        json!({"Kubernetes": null, "Swarm": {}, "Provider": {"Plugin": "aws", "Network": "10.0.0.0/24"}});
+    for (fields, workers, expected) in [
+        (mask.clone(), 27, None),
+        (mask, 28, Some("room for 32 Nodes (each takes a /26)")),
+        (kubernetes("CNI", json!("none")), 28, None),
+        (network.clone(), 248, None),
+        (network, 249, Some("Provider.Network: 10.0.0.0/24 has room for 253 machines")),
+    ] {
+        let message = refusal(&mut at_level(5), with_pool(fields, pool(workers)));
+        assert!(expected.map_or(message.is_empty(), |it| message.contains(it)), "{workers}: {message}");
+    }
+}

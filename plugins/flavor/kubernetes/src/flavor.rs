@@ -88,6 +88,7 @@ impl Cluster<'_> {
             );
             return problems;
         }
+        problems.extend(self.properties.network.oversized_service_range().filter(|_| fixed.is_none()));
         let unchanged = own.map(topology::unchanged_add_ons).unwrap_or_default();
         let (missing, invalid) = tokio::join!(self.missing_add_ons(), self.invalid_add_ons(&unchanged));
         problems.extend(missing.into_iter().chain(invalid));

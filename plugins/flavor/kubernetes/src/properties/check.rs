@@ -144,6 +144,16 @@ impl Network {
         problems
     }
 
+    /// kubeadm would refuse such a range on the first machine.
+    pub(crate) fn oversized_service_range(&self) -> Option<Problem> {
+        const MAX_HOST_BITS: u8 = 20;
+        let shortest_prefix = |it: &IpNet| it.max_prefix_len() - MAX_HOST_BITS;
+        let range =
+            ranges(&self.service_subnet)?.into_iter().find(|it| it.prefix_len() < shortest_prefix(it))?;
+        let remedy = format!("use a /{} or a smaller range", shortest_prefix(&range));
+        Some(problem("ServiceSubnet", format!("{range} is larger than kubeadm allows"), remedy))
+    }
+
     /// Machines cannot be reached at an address that belongs to pods or Services.
     pub(crate) fn conflicts_with(&self, machines: &[IpAddr]) -> Vec<Problem> {
         let conflict = |(path, text): (&str, &str)| {

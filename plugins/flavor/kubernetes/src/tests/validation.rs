@@ -19,6 +19,7 @@ async fn each_bad_property_is_refused_at_its_path() {
             "overlaps",
         ),
         (json!({"PodSubnet": "127.0.0.0/16"}), "PodSubnet", "contains the address of the machine 127.0.0.11"),
+        (json!({"ServiceSubnet": "10.96.0.0/11"}), "ServiceSubnet", "larger than kubeadm allows"),
         (json!({"PodSubnet": "10.244.0.1/16"}), "PodSubnet", "not an address range"),
         (json!({"Labels": {"a": "b,c=d"}}), "Labels.a", "not a valid Kubernetes label"),
         (

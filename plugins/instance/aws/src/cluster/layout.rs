@@ -41,6 +41,21 @@ pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, 
     Ok(builder.layout)
 }
 
+/// The managers compare the pools with the whole network, but each zone has only a quarter of it.
+fn subnet_shortage(cluster: &Cluster, zones: usize) -> Option<String> {
+    /// AWS keeps this many addresses of each subnet.
+    const RESERVED: usize = 5;
+    let network = cluster.provider.network();
+    let capacity = zones * ((1_usize << (30 - network.prefix_len())) - RESERVED);
+    let machines: usize = cluster.pools().map(|it| it.size.max() as usize + 1).sum();
+    (machines > capacity).then(|| {
+        format!(
+            "Provider.Network: the subnets of {network} have room for {capacity} machines, but the pools can have {machines} \
+             during a rollout; the range cannot change once the cluster exists"
+        )
+    })
+}
+
 pub(super) fn firewalls(name: &str, cluster: &Cluster) -> Result<Map<String, Value>, Error> {
     let mut builder = Builder { name, cluster, layout: Layout::default() };
     builder.add_firewalls()?;
@@ -103,6 +118,7 @@ impl Builder<'_> {
             let what = format!("{network} is too large for a VPC, or too small for its subnets");
             wrong("Provider.Network", what, "write a range from /16 to /24")
         })?;
+        self.layout.warnings.extend(subnet_shortage(self.cluster, zones.len()));
         let vpc = json!({
             "CreateVpcInput": {"CidrBlock": network.to_string()},
             "ModifyVpcAttributeInputs": [{"EnableDnsHostnames": {"Value": true}}],
@@ -250,4 +266,25 @@ fn image_source(cluster: &Cluster, pool: &NodePool) -> Option<(String, ImageSour
     let architecture = cluster.resolved.get(&type_key(pool, "architecture"))?;
     let newest = ImageLookup::debian(pins::image_name(pool), architecture)?.reference();
     Some((pool.name.clone(), ImageSource { field: "/RunInstancesInput/ImageId".to_owned(), newest }))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::objects::{check, key};
+
+    use super::*;
+
+    #[test]
+    fn pools_that_outgrow_the_subnets_get_a_warning() {
+        for (max, zones, expected) in [(172, 3, false), (173, 3, true), (55, 1, true)] {
+            let properties = json!({
+                "Swarm": {},
+                "Provider": {"Plugin": "aws", "Network": "10.0.0.0/24"},
+                "Workers": {"general": {"Max": max}},
+                "Access": {"SSHKey": "key.pub"},
+            });
+            let (spec, _) = check(key("cluster/prod").unwrap(), properties, Value::Null).unwrap();
+            assert_eq!(subnet_shortage(&spec.read(Cluster::read), zones).is_some(), expected, "{max}");
+        }
+    }
 }
