@@ -107,6 +107,29 @@ def test_the_ranges_and_the_cni_of_kubernetes_hold(operator):
         operator.refuses({"Kubernetes": {"Version": "1.34.3", field: value}}, f"Kubernetes.{field} cannot change")
 
 
+def test_the_pools_cannot_outgrow_the_pod_range(operator):
+    operator.create(Swarm=None, Kubernetes={"Version": "1.34.3", "PodSubnet": "10.42.0.0/21"}, Workers={"general": {"Size": 3}})
+    operator.refuses({"Workers": {"general": {"Max": 4}}}, "has room for 8 Nodes")
+    assert "has room for 8 Nodes" in operator.command("scale", "prod-general", "4")
+    assert operator.change("file", {"Workers": {"general": {"Size": 2}}}) is None
+
+
+def test_a_local_manifest_is_planned_by_field_and_a_saved_plan_carries_it(operator):
+    manifest, plan = operator.home / "shop.yaml", operator.home / "plan"
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: shop}, data: {release: old}}"
+    manifest.write_text(text)
+    operator.create(Swarm=None, Kubernetes={"Version": "1.34.3", "AddOns": {"shop": {"Manifest": "shop.yaml"}}})
+    manifest.write_text(text.replace("old", "new"))
+    file = operator.write({})
+    assert 'data.release: "old" -> "new"' in operator.managers.run("plan", file, "--allow-missing-plugins", "--out", plan)
+    assert "release: new" in operator.managers.run("diff", file)
+    manifest.unlink()
+    assert "Kubernetes.AddOns.shop.Manifest: cannot read" in operator.change("file", {})
+    assert operator.command("apply", "--plan", plan) is None
+    manifest.write_text(text.replace("old", "new"))
+    assert operator.managers.run("diff", file) == ""
+
+
 def test_the_group_alone_cannot_change_the_address_pool(operator):
     operator.create()
     before = operator.stored()

@@ -8,6 +8,7 @@ mod diagnose;
 mod encoding;
 mod group;
 mod json;
+pub mod manifest;
 mod notes;
 mod object;
 mod options;
@@ -227,6 +228,17 @@ fn load<T>(
 ) -> Result<(T, Problems), Problems> {
     let named = |list| Problems { file: file.to_owned(), list: bounded(list) };
     let text = text_of(bytes).map_err(|problem| named(vec![problem]))?;
+    let (value, warnings) = diagnosed(&text, Limits::FILE, template_remedy, decode).map_err(named)?;
+    Ok((value, named([diagnose::warnings(&manifest::with_plain_manifests(&text)), warnings].concat())))
+}
+
+/// Runs `decode` on a text. Returns the result with the warnings of `decode`, or the problems, or their one cause.
+fn diagnosed<T>(
+    text: &str,
+    limits: Limits,
+    template_remedy: &str,
+    decode: impl Fn(Source<'_>, &mut notes::Notes) -> Result<T, Problem>,
+) -> Result<(T, Vec<Problem>), Vec<Problem>> {
     let attempt = |text: &str, limits| {
         let mut notes = notes::Notes::default();
         let value = decode(Source { text, limits }, &mut notes).map_err(Refusal::Syntax)?;
@@ -236,15 +248,15 @@ fn load<T>(
         notes.problems.sort_by_key(|problem| problem.place);
         Err(Refusal::Content(notes.problems))
     };
-    let refusal = match attempt(&text, Limits::FILE) {
-        Ok((value, warnings)) => return Ok((value, named([diagnose::warnings(&text), warnings].concat()))),
+    let refusal = match attempt(text, limits) {
+        Ok(decoded) => return Ok(decoded),
         Err(refusal) => refusal,
     };
-    let cause = diagnose::cause(&text, &refusal, template_remedy, |text| attempt(text, Limits::RETRY).err());
-    Err(named(match (cause, refusal) {
+    let cause = diagnose::cause(text, &refusal, template_remedy, |text| attempt(text, Limits::RETRY).err());
+    Err(match (cause, refusal) {
         (Some(problem), _) | (None, Refusal::Syntax(problem)) => vec![problem],
         (None, Refusal::Content(problems)) => problems,
-    }))
+    })
 }
 
 /// The text of a file that is within [`LARGEST_FILE`], both as it is stored and as UTF-8.

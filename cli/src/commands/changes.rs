@@ -8,6 +8,7 @@ pub(crate) mod deletion;
 pub(crate) mod edit;
 mod fields;
 pub(crate) mod history;
+pub(crate) mod manifests;
 pub(crate) mod names;
 mod objects;
 mod planned;

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import shutil
 import time
 
 import yaml
@@ -67,6 +68,26 @@ def published(objects):
     (STATE / "www" / digest).write_text(text)
     # The lab's mirror answers for this name.
     return {"URL": f"https://dl.k8s.io/{digest}", "SHA256": digest}
+
+
+def local(name, *files):
+    """Writes a folder beside the cluster's file, with one manifest for each list of objects."""
+    folder = LAPTOP.home / name
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    for at, objects in enumerate(files):
+        (folder / f"{at}.yaml").write_text(yaml.safe_dump_all(objects, allow_unicode=True), encoding="utf-8")
+    return {"Manifest": f"./{name}"}
+
+
+def large_definition(name):
+    """A CRD with more than 1 MB of YAML."""
+    fields = {f"field{it}": {"type": "string", "description": f"The “value” number {it}. " * 10} for it in range(3000)}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": fields}}
+    names = {"kind": name.title(), "plural": f"{name}s"}
+    versions = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
+    spec = {"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions}
+    return document("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{name}s.example.com", spec=spec)
 
 
 def with_add_ons(cluster, **add_ons):
@@ -159,6 +180,35 @@ def repair_add_ons(cluster):
     cluster.client("delete", "namespace/shop", "--wait=false")
 
 
+def local_add_ons(cluster):
+    def declare(value):
+        settings = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}, "data": {"release": value}}
+        first, second = local("first", [large_definition("first")], [settings]), local("second", [large_definition("second")])
+        return with_add_ons(cluster, first=first, second=second)
+
+    def release():
+        return cluster.client("get", "configmap/settings", "--ignore-not-found", "-o=jsonpath={.data.release}")
+
+    definitions = ["crd/firsts.example.com", "crd/seconds.example.com"]
+    output = cluster.apply(declare("1.10"))
+    check((LAPTOP.home / "first/0.yaml").stat().st_size > 1e6, "the manifest is too small for this trial")
+    check("curly" not in output and "base64" not in output, "`apply` prints the manifest's encoding, or warns of its text")
+    check(release() == "1.10" and "“value” number 2999" in cluster.client("get", *definitions, "-o=json"), "the objects differ from the files")
+    changed = declare("1.11")
+    cluster.write(changed)
+    plan = cluster.infrakit("plan", cluster.file)
+    check('data.release: "1.10" -> "1.11"' in plan and "firsts" not in plan, f"the plan does not show just the changed field: {plan[:2000]}")
+    cluster.apply(changed)
+    for name in ("first", "second"):
+        shutil.rmtree(LAPTOP.home / name)
+    for it in cluster.servers(CONTROL_PLANE):
+        on(it, "systemctl kill -s KILL infrakit infrakit-plugins")
+    cluster.client("delete", "configmap/settings")
+    until("a new leader applies the stored objects", lambda: release() == "1.11", 120)
+    cluster.apply(with_add_ons(cluster))
+    cluster.client("delete", *definitions)
+
+
 def add_ons(cluster):
     cluster.ensure()
     machines, answers = cluster.identities(), []
@@ -168,6 +218,7 @@ def add_ons(cluster):
         answers[-1] = cluster.client("get", "nodes", codes=range(256))
 
     with repeating(ask, 0.5):
+        local_add_ons(cluster)
         seconds = change_add_ons(cluster)
         repair_add_ons(cluster)
     failed = [it for it in answers if " Ready " not in it]

@@ -7,7 +7,7 @@ import time
 from functools import partial
 
 import storage
-from add_ons import DEAD_WEBHOOK, published, with_add_ons
+from add_ons import DEAD_WEBHOOK, local, published, with_add_ons
 from laptops import LAPTOP
 from life_cycle import add_earlier_entries
 from subject import ACCOUNT, CONTROL_PLANE, POOL, on
@@ -352,10 +352,12 @@ def large_backup(cluster, megabytes=1000):
 
 
 def dead_webhook(cluster):
-    """Restores a backup whose admission webhook refuses every write, and one of whose add-ons can no longer be downloaded."""
+    """Restores a backup whose admission webhook refuses every write, and whose add-ons' URL and local file are gone."""
     ensure_backups(cluster)
     original, add_on = cluster.read(), published([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "vanishing"}}])
-    cluster.apply(with_add_ons(cluster, vanishing=add_on))
+    lost = local("lost", [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "lost"}}])
+    cluster.apply(with_add_ons(cluster, vanishing=add_on, lost=lost))
+    (LAPTOP.home / "lost").rename(LAPTOP.home / f"lost-{time.time_ns()}")
     (STATE / "www" / add_on["SHA256"]).unlink()
     everything = {key: ["*"] for key in ("apiGroups", "apiVersions", "operations", "resources")}
     webhook, name = DEAD_WEBHOOK["webhooks"][0] | {"rules": [everything]}, "validatingwebhookconfiguration/dead"
@@ -366,6 +368,8 @@ def dead_webhook(cluster):
     check(cluster.client("get", name, "-o=jsonpath={.webhooks}") == before, "the webhook has changed")
     cluster.client("delete", name)
     cluster.client("get", "configmap/vanishing")
+    cluster.client("delete", "configmap/lost")
+    until("the backup's manifest is applied", lambda: cluster.client("get", "configmap/lost"), 120)
     cluster.apply(original)
     until("the cluster is whole", cluster.check_whole, 180, 3)
     return "restored, and the webhook is as it was"

@@ -14,6 +14,7 @@ pub mod listing;
 pub mod logging;
 pub mod memo;
 pub mod operations;
+pub mod packed_manifest;
 pub mod pem;
 pub mod process;
 pub mod rate_limit;

@@ -218,8 +218,15 @@ impl Declared {
 
     /// Checks a `cluster` as far as that is possible without calling its provider.
     pub(crate) fn check_cluster(&self) -> Result<(), Failure> {
-        let mut clusters = self.objects.iter().filter(|it| is_cluster(&it.key));
-        clusters.try_for_each(|it| ClusterFile::new(&self.cluster_path, it)?.check_policies())
+        for spec in self.objects.iter().filter(|it| is_cluster(&it.key)) {
+            let mut file = ClusterFile::new(&self.cluster_path, spec)?;
+            file.check_policies()?;
+            // The output of `cluster render` has the manifests in its groups.
+            if file.cluster.groups.is_empty() {
+                file.read_manifests()?;
+            }
+        }
+        Ok(())
     }
 
     fn check_managers(&self) -> Result<(), Failure> {

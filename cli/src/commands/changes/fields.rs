@@ -6,6 +6,7 @@ use api::proto as pb;
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
+use super::manifests;
 use crate::output;
 use crate::report::Failure;
 
@@ -34,6 +35,15 @@ impl<'a> Fields<'a> {
 
 /// A text of several lines, such as a script, is compared line by line.
 fn lines(pb::FieldChange { path, before, after, .. }: &pb::FieldChange) -> Vec<String> {
+    if let Some(objects) =
+        before.as_ref().zip(after.as_ref()).and_then(|(old, new)| manifests::changed_objects(old, new))
+    {
+        return [format!("  ~ {path}:")]
+            .into_iter()
+            .chain(objects.iter().map(|it| format!("      {it}")))
+            .collect();
+    }
+    let [before, after] = &[before, after].map(|it| it.as_deref().map(manifests::with_names));
     let text = |json: &str| serde_json::from_str::<String>(json).ok().filter(|it| it.contains('\n'));
     match (before, after) {
         (Some(before), Some(after)) => match text(before).zip(text(after)) {

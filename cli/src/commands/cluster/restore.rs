@@ -232,6 +232,9 @@ fn match_file(file: &mut ClusterFile, state: &State, assets: &[Asset]) -> Result
         old.cluster.images.clear();
     }
     inherit(file, &old)?;
+    if let Some(control_plane) = state.group(&GroupId::new(file.control_plane())) {
+        file.take_missing_manifests(&control_plane.spec.template.flavor.properties);
+    }
     // A backup is taken at the start of a renewal, whose image no machine has booted yet.
     for group in old.cluster.images.keys().filter_map(|it| state.group(it)) {
         let instance_properties =

@@ -75,8 +75,9 @@ pub(crate) fn temporary_directory() -> Result<tempfile::TempDir, Failure> {
 }
 
 impl ClusterFile {
-    /// Adds what `Resolved` lacks.
+    /// Reads the local manifests, and adds what `Resolved` lacks.
     pub(crate) async fn resolve(&mut self) -> Result<(), Failure> {
+        self.read_manifests()?;
         let is_new = !self.cluster.resolved.contains_key(LAYOUT_KEY);
         if is_new {
             self.check_file_variables()?;
@@ -127,7 +128,7 @@ impl ClusterFile {
         format!("cluster/{}", self.name)
     }
 
-    /// A pure function of the file, of `Resolved` and of the existing groups.
+    /// A pure function of the file, of its manifests, of `Resolved` and of the existing groups.
     pub(crate) fn expand(&self) -> Result<Expansion, Failure> {
         self.check_policies()?;
         let mut layout = self.blueprint.layout(&self.name, &self.cluster).map_err(|it| self.refused(it))?;
@@ -316,7 +317,7 @@ impl ClusterFile {
         {
             let flannel = FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string());
             cni = json!(has_cni.then(|| json!({"AddOns": {"flannel": {"Manifest": flannel}}})));
-            add_ons = json!(cluster.add_ons.as_object().map(|it| json!({"AddOns": replacing(it)})));
+            add_ons = json!(self.packed_add_ons().as_object().map(|it| json!({"AddOns": replacing(it)})));
         }
         // As patches, these also lose their null fields.
         let patches =

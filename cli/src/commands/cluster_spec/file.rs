@@ -23,6 +23,8 @@ pub(crate) struct ClusterFile {
     pub(crate) plugin: PluginSettings,
     /// By their names. Renewals may have updated their images since those were resolved.
     pub(crate) existing_groups: BTreeMap<String, ExistingGroup>,
+    /// The objects of the add-ons whose `Manifest` is a path, by the add-ons' names.
+    pub(super) packed_manifests: BTreeMap<String, String>,
 }
 
 pub(crate) struct ExistingGroup {
@@ -61,6 +63,7 @@ impl ClusterFile {
             blueprint,
             plugin,
             existing_groups: BTreeMap::new(),
+            packed_manifests: BTreeMap::new(),
         })
     }
 

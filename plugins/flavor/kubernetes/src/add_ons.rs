@@ -24,7 +24,7 @@ use crate::cluster::Cluster;
 use crate::keys::KeyKind;
 use crate::properties::{AddOnSource, problem};
 use applied::AppliedList;
-use manifest::{LABEL, Object, ObjectId};
+use manifest::{LABEL, Manifest, Object, ObjectId};
 use memory::ClusterProgress;
 use objects::ObjectClient;
 use progress::{NotReady, Progress};
@@ -73,7 +73,7 @@ fn problems_in(loaded: &[(&str, Loaded)]) -> Vec<Problem> {
 /// What can be checked without a download.
 pub(crate) fn inline_problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Problem> {
     let loaded = all.iter().filter_map(|(name, it)| {
-        let objects = manifest::objects(it.manifest.clone()?, name, "");
+        let objects = manifest::objects(Manifest::Inline(it.manifest.clone()?), name, "");
         Some((name.as_str(), objects.map(Arc::new).map_err(LoadError::Invalid)))
     });
     problems_in(&Vec::from_iter(loaded))

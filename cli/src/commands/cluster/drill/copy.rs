@@ -116,6 +116,11 @@ pub(super) fn of(
     for (key, path) in &cluster.provider.files {
         *field(&mut properties, &["Provider", "Files", key]) = absolute(path);
     }
+    for (name, written) in original.local_add_ons().iter().filter(|_| with_add_ons) {
+        let path = original.manifest_path(name, written)?;
+        *field(&mut properties, &["Kubernetes", "AddOns", name, "Manifest"]) =
+            json!(path.display().to_string());
+    }
     if original.blueprint.features().hosts || spare_hosts.is_some() {
         *field(&mut properties, &["Provider", "Hosts"]) = read_hosts(original, spare_hosts)?;
     }

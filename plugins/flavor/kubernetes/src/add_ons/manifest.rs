@@ -3,7 +3,9 @@
 use std::fmt;
 
 use data_encoding::BASE64;
+use kit::packed_manifest;
 use kube::core::GroupVersionKind;
+use model::{Problems, draft};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -11,7 +13,6 @@ use crate::machine::short_hash;
 
 /// On every object of an add-on, with the add-on's name.
 pub(crate) const LABEL: &str = "infrakit.io/add-on";
-pub(super) const MAX_BYTES: usize = 16 << 20;
 const MAX_OBJECTS: usize = 1000;
 const WORKLOADS: [&str; 3] = ["Deployment", "DaemonSet", "StatefulSet"];
 /// On pod templates, so that the pods restart with a changed Secret.
@@ -74,26 +75,49 @@ pub(crate) struct Object {
     pub(super) digest: String,
 }
 
-fn documents(manifest: Value) -> Result<Vec<Value>, String> {
-    let all = match manifest {
-        Value::Array(all) => all,
-        Value::String(text) => {
-            // kubectl reads `0644` as octal. A snippet could show a Secret.
-            let options = serde_saphyr::options! {
-                legacy_octal_numbers: true,
-                with_snippet: false,
-                budget: serde_saphyr::budget! { max_nodes: MAX_BYTES / 8, max_events: MAX_BYTES / 4, max_depth: 100 },
-            };
-            serde_saphyr::from_str_multiple_with_options(&text, options)
-                .map_err(|it| format!("the manifest is not valid YAML: {it}"))?
+/// A manifest as a spec has it, or as it was downloaded.
+pub(crate) enum Manifest {
+    Inline(Value),
+    Downloaded(Vec<u8>),
+}
+
+fn first_problem(problems: &Problems) -> String {
+    let Some(problem) = problems.list.first() else { return String::new() };
+    match problem.place {
+        Some(place) => format!("line {}, column {} of the manifest: {problem}", place.line, place.column),
+        None => problem.to_string(),
+    }
+}
+
+/// Removes what a message quotes from `text`, where it may be a part of a secret.
+fn without_quotes_of(text: &str, message: &str) -> String {
+    let is_from_text =
+        |quote: &str| quote.contains(char::is_alphanumeric) && text.contains(quote.trim_start_matches('&'));
+    let parts =
+        message.split('`').enumerate().map(|(at, it)| if at % 2 == 1 && is_from_text(it) { "…" } else { it });
+    Vec::from_iter(parts).join("`")
+}
+
+fn documents(manifest: Manifest) -> Result<Vec<Value>, String> {
+    let result = match manifest {
+        Manifest::Downloaded(bytes) => draft::manifest::read("", &bytes),
+        Manifest::Inline(Value::Array(items)) => draft::manifest::of_list(items),
+        Manifest::Inline(Value::String(text)) if packed_manifest::is_path(&text) => {
+            return Err(
+                "Manifest has no objects, and can be a path only in `Kubernetes.AddOns` of a cluster's file"
+                    .to_owned(),
+            );
         }
-        _ => return Err("the manifest is neither text nor a list of objects".to_owned()),
+        Manifest::Inline(Value::String(text)) => {
+            return match packed_manifest::unpack(&text) {
+                Some(objects) => objects.map_err(|it| it.to_string()),
+                None => draft::manifest::read("", text.as_bytes())
+                    .map_err(|it| without_quotes_of(&text, &first_problem(&it))),
+            };
+        }
+        Manifest::Inline(_) => return Err("the manifest is neither text nor a list of objects".to_owned()),
     };
-    let items = |it: Value| match it["items"].as_array() {
-        Some(items) if it["kind"].as_str().is_some_and(|it| it.ends_with("List")) => items.clone(),
-        _ => vec![it],
-    };
-    Ok(all.into_iter().flat_map(items).filter(|it| !it.is_null()).collect())
+    result.map_err(|it| first_problem(&it))
 }
 
 fn identify(object: &Value) -> Result<ObjectId, String> {
@@ -158,7 +182,7 @@ fn prepare(object: &mut Value, id: &ObjectId, add_on: &str, secrets: Option<&str
 }
 
 /// In the order in which to apply them. `salt` keeps the readers of pods from guessing a Secret by its digest.
-pub(crate) fn objects(manifest: Value, add_on: &str, salt: &str) -> Result<Vec<Object>, String> {
+pub(crate) fn objects(manifest: Manifest, add_on: &str, salt: &str) -> Result<Vec<Object>, String> {
     let all = documents(manifest)?;
     // An empty download would prune the whole add-on.
     if all.is_empty() || all.len() > MAX_OBJECTS {

@@ -111,7 +111,7 @@ impl Server {
             return Err(LoadError::Unavailable("the download failed".to_owned()));
         }
         let declared = OBJECTS.into_iter().filter(|it| self.declared.contains(&it.2));
-        Ok(Arc::new(manifest::objects(declared.map(object).collect(), "it", "").unwrap()))
+        Ok(Arc::new(manifest::objects(Manifest::Inline(declared.map(object).collect()), "it", "").unwrap()))
     }
 }
 

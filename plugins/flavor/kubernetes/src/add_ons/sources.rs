@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use kit::fetch;
+use model::draft::manifest::MAX_BYTES;
 use parking_lot::Mutex;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout};
 
-use super::manifest::{self, Object};
+use super::manifest::{self, Manifest, Object};
 use crate::machine::short_hash;
 use crate::properties::AddOnSource;
 use crate::watch::lock;
@@ -43,8 +43,8 @@ struct Load {
 pub(super) struct Sources(Mutex<BTreeMap<String, Load>>);
 
 /// No message has the URL, which may contain a password.
-async fn download(source: &AddOnSource) -> Result<Value, LoadError> {
-    let response = fetch::get(&source.url, manifest::MAX_BYTES, DOWNLOAD_TIMEOUT).await;
+async fn download(source: &AddOnSource) -> Result<Vec<u8>, LoadError> {
+    let response = fetch::get(&source.url, MAX_BYTES, DOWNLOAD_TIMEOUT).await;
     let response =
         response.map_err(|why| LoadError::Unavailable(format!("cannot download the manifest: {why}")))?;
     if !response.status().is_success() {
@@ -58,17 +58,13 @@ async fn download(source: &AddOnSource) -> Result<Value, LoadError> {
             "SHA256 does not match the downloaded file, which has {found}"
         )));
     }
-    str::from_utf8(response.body()).map(Value::from).map_err(|_| {
-        LoadError::Invalid(
-            "the manifest is not text (UTF-8); the URL must serve uncompressed YAML or JSON".into(),
-        )
-    })
+    Ok(response.into_body().into())
 }
 
 async fn load(name: String, source: AddOnSource, salt: String) -> Loaded {
     let manifest = match source.manifest {
-        Some(inline) => inline,
-        None => download(&source).await?,
+        Some(inline) => Manifest::Inline(inline),
+        None => Manifest::Downloaded(download(&source).await?),
     };
     let parsed = tokio::task::spawn_blocking(move || manifest::objects(manifest, &name, &salt)).await;
     parsed.unwrap_or_else(|it| Err(it.to_string())).map(Arc::new).map_err(LoadError::Invalid)

@@ -16,7 +16,8 @@ const MAX_ADD_ONS: usize = 50;
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct AddOnSource {
-    /// A list of objects, or YAML text. Use a list with `secret://NAME`, so that the value cannot break the YAML.
+    /// A list of objects, or YAML text. Use a list with `secret://NAME`, so that the value cannot break the YAML. In a
+    /// cluster's file, it can also be the path of a file or folder.
     #[serde(rename = "Manifest")]
     #[schemars(extend("type" = ["array", "string", "null"]))]
     pub(crate) manifest: Option<Value>,
@@ -48,7 +49,7 @@ pub(super) fn problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Problem> {
         } else if it.manifest.is_some() {
             return None;
         } else if !matches!(scheme.as_deref(), Some("http" | "https")) && !it.url.contains("secret://") {
-            ("URL is not an http or https URL", "correct it, or put the file's content into Manifest")
+            ("URL is not an http or https URL", "correct it, or use Manifest for a local file")
         } else if it.sha256.len() != 64 || !it.sha256.chars().all(|it| it.is_ascii_hexdigit()) {
             (
                 "a URL needs SHA256, with 64 hexadecimal digits",

@@ -1,13 +1,17 @@
 //! Manifests and readiness. The trial `add-ons` applies and prunes with a real API server.
 
 use super::*;
-use crate::add_ons::manifest::objects;
+use crate::add_ons::manifest::{Manifest, objects};
 use crate::add_ons::readiness::Observation;
 
 const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}";
 
 fn parsed(text: &str) -> Vec<Value> {
-    objects(json!(text), "it", "").unwrap().iter().map(|it| serde_json::from_str(&it.json).unwrap()).collect()
+    objects(Manifest::Downloaded(text.into()), "it", "")
+        .unwrap()
+        .iter()
+        .map(|it| serde_json::from_str(&it.json).unwrap())
+        .collect()
 }
 
 #[test]
@@ -31,7 +35,15 @@ async fn a_wrong_add_on_is_refused_with_its_name() {
         (json!({"URL": "cni.yaml"}), "not an http"),
         (json!({"Manifest": "# nothing"}), "0 objects"),
         (json!({"Manifest": "a: ["}), "not valid YAML"),
-        (json!({"Manifest": "<html>"}), "no valid apiVersion"),
+        (
+            json!({"Manifest": "<html>\n"}),
+            "line 1, column 1 of the manifest: this is not a Kubernetes object",
+        ),
+        (json!({"Manifest": "a: b"}), "no valid apiVersion"),
+        (json!({"Manifest": [{"kind": "Pod"}]}), "Manifest[0]: the object has no valid apiVersion"),
+        (json!({"Manifest": "./shop.yaml"}), "can be a path only in"),
+        (json!({"Manifest": "password: *hunter2"}), "the alias `…` has no anchor `…`"),
+        (json!({"Manifest": kit::packed_manifest::pack(vec![json!(1)]).unwrap()}), "no valid apiVersion"),
         (json!({"Manifest": MAP.replace("name: a", "name: ../a")}), "no valid metadata.name"),
         (json!({"Manifest": MAP.replace("name: a", "name: b, labels: [x]")}), "not a map"),
         (
