@@ -133,6 +133,12 @@ def account(moto):
         assert account.inventory() == before
 
 
+def test_the_plans_name_the_account(account):
+    for command in ("create", "delete"):
+        plan = account.run(command, "--dry-run")
+        assert re.search(r"^Account: \d{12} \(arn:aws:.*\), credentials from AWS_ACCESS_KEY_ID$", plan, re.MULTILINE), plan
+
+
 def test_an_empty_account_gets_a_seed_although_new_ids_are_unknown_at_first(account):
     account.control("faults", propagation=1.5, profile_lag=10)
     account.write(Workers={"cheap": {"Size": 1, "Type": "t3.small", "Spot": True}})

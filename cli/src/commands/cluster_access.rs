@@ -7,3 +7,4 @@ pub(super) mod identities;
 pub(super) mod kubeconfig;
 pub(super) mod members;
 pub(super) mod ssh;
+mod yaml_edit;

@@ -3,6 +3,7 @@
 mod access;
 pub(super) mod expand;
 pub(super) mod file;
+mod identity;
 mod local_manifests;
 pub(super) mod offers;
 pub(crate) mod providers;

@@ -177,7 +177,7 @@ class Aws(Front):
         return {field: [{parameter[0].lower() + parameter[1:]: wanted}]}
 
     def GetCallerIdentity(self, _):
-        return {"GetCallerIdentityResult": {"Arn": "arn:aws:iam::123456789012:user/test"}}
+        return {"GetCallerIdentityResult": {"Account": "123456789012", "Arn": "arn:aws:iam::123456789012:user/test"}}
 
     def RunInstances(self, form):
         key, tags = (form.get("SubnetId"), form["ClientToken"]), tags_of(form)

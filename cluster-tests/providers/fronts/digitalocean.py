@@ -113,6 +113,10 @@ class DigitalOcean(Front):
             raise Refusal("conflict")
         return machine
 
+    @route("GET", "/v2/account")
+    def account(self, _):
+        return {"account": {"email": "me@example.com", "team": {"name": "Platform"}}}
+
     @route("GET", "/v2/account/keys")
     def keys(self, _):
         if not self.has_key_scopes:

@@ -32,7 +32,9 @@ pub struct Proxies(Option<Arc<Matcher>>);
 impl Proxies {
     /// From `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`, in either case.
     pub fn from_env() -> Self {
-        Self(Some(Arc::new(Matcher::from_env())))
+        // The matcher applies the wildcard only to names, but curl and Go apply it to addresses too.
+        let exceptions = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy")).unwrap_or_default();
+        Self((exceptions.trim() != "*").then(|| Arc::new(Matcher::from_env())))
     }
 
     /// One proxy for all URLs.
@@ -40,20 +42,34 @@ impl Proxies {
         Self(Some(Arc::new(Matcher::builder().all(url).build())))
     }
 
-    /// A proxy would reach its own loopback interface and metadata service, so those addresses are always direct.
     fn for_url(&self, url: &Uri) -> Option<Intercept> {
-        let host = url.host()?.trim_matches(['[', ']']);
-        let is_local = match host.parse() {
-            Ok(IpAddr::V4(it)) => it.is_loopback() || it.is_link_local(),
-            Ok(IpAddr::V6(it)) => it.is_loopback() || it.segments()[..2] == [0xfd00, 0xec2],
-            Err(_) => host == "localhost",
-        };
-        self.0.as_ref().filter(|_| !is_local)?.intercept(url)
+        self.0.as_ref().filter(|_| !is_local(url))?.intercept(url)
+    }
+
+    /// What an error of a connection says about the proxy, if one is configured for the URL.
+    pub(crate) fn note(&self, url: &Uri) -> Option<String> {
+        let proxy = self.0.as_ref()?.intercept(url)?;
+        Some(match is_local(url) {
+            true => "a local address is never reached through the proxy".to_owned(),
+            false => format!("through the proxy {}", proxy.uri().authority()?),
+        })
     }
 
     /// A plain HTTP request carries the proxy's credentials itself. For HTTPS, only the tunnel does.
     pub(crate) fn credentials_in_request(&self, url: &Uri) -> Option<HeaderValue> {
         self.for_url(url).filter(|_| !is_https(url))?.basic_auth().cloned()
+    }
+}
+
+/// A proxy would reach its own loopback interface and metadata service, so those addresses are always direct.
+fn is_local(url: &Uri) -> bool {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    match host.parse().map(|it: IpAddr| it.to_canonical()) {
+        Ok(IpAddr::V4(it)) => it.is_loopback() || it.is_unspecified() || it.is_link_local(),
+        Ok(IpAddr::V6(it)) => {
+            it.is_loopback() || it.is_unspecified() || it.segments()[..2] == [0xfd00, 0xec2]
+        }
+        Err(_) => host.rsplit('.').next().is_some_and(|it| it.eq_ignore_ascii_case("localhost")),
     }
 }
 

@@ -84,7 +84,8 @@ pub struct Client {
 impl Client {
     /// Reads the TLS files, but does not connect yet.
     pub fn new(config: &Config) -> Result<Self, TlsError> {
-        Ok(Self { inner: config.streaming()?, proxies: config.proxies.clone() })
+        let proxies = if config.unix_socket.is_some() { Proxies::default() } else { config.proxies.clone() };
+        Ok(Self { inner: config.streaming()?, proxies })
     }
 
     /// Sends a request and reads its response. A body of more than `max_body` bytes is an error; with 0, the body is not read.
@@ -105,9 +106,11 @@ impl Client {
     }
 
     async fn exchange(&self, request: Request<Bytes>, max_body: usize) -> Result<Response<Bytes>, Error> {
+        let url = request.uri().clone();
         let response = self.inner.request(request.map(Full::new)).await.map_err(|error| {
             if error.is_connect() {
-                Error::NotSent(root_cause(&error))
+                let note = self.proxies.note(&url).map(|it| format!(" ({it})")).unwrap_or_default();
+                Error::NotSent(root_cause(&error) + &note)
             } else {
                 Error::Unanswered(root_cause(&error))
             }

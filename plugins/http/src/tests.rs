@@ -59,6 +59,31 @@ async fn a_plain_request_goes_to_the_proxy_with_its_url_but_never_for_a_local_ad
 }
 
 #[tokio::test]
+async fn a_failed_connection_says_whether_it_went_through_the_proxy() {
+    let (_, closed) = listen().await;
+    let config = Config { proxies: Proxies::all(&format!("http://u:secret@{closed}")), ..Config::default() };
+    let client = Client::new(&config).expect("a client");
+    let error = get(&client, "https://api.invalid/", 9).await.expect_err("no proxy").to_string();
+    assert!(error.ends_with(&format!("(through the proxy {closed})")), "{error}");
+    let error = get(&client, &format!("http://{closed}/"), 9).await.expect_err("no server").to_string();
+    assert!(error.contains("never reached through the proxy"), "{error}");
+}
+
+#[tokio::test]
+async fn a_unix_socket_is_reached_directly_and_gets_no_credentials_of_the_proxy() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("socket");
+    let listener = tokio::net::UnixListener::bind(&path).expect("a socket");
+    let (_proxy, address) = listen().await;
+    let proxies = Proxies::all(&format!("http://u:p@{address}"));
+    let client =
+        Client::new(&Config { unix_socket: Some(path), proxies, ..Config::default() }).expect("a client");
+    let server = async { answer(&mut listener.accept().await.expect("a client").0, OK).await };
+    let (_, head) = tokio::join!(get(&client, "http://api.invalid/x", 9), server);
+    assert!(head.starts_with("get /x ") && !head.contains("proxy-authorization"), "{head}");
+}
+
+#[tokio::test]
 async fn https_is_tunnelled_and_verified_against_the_ca_file_on_one_pooled_connection() {
     let own = rcgen::generate_simple_self_signed(["api.invalid".to_owned()]).expect("a certificate");
     let ca_file = tempfile::NamedTempFile::new().expect("a file");

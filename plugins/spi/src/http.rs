@@ -3,16 +3,16 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use http_client::{Bytes, Client, Config, Request, Tls, Uri};
+use http_client::{Bytes, Client, Config, Proxies, Request, Tls, Uri};
 use tokio::time::Instant;
 
 /// Which servers are trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {
-    /// Those with a certificate that the authorities of this machine vouch for.
+    /// Those with a certificate that the authorities of this machine vouch for. The proxies of the environment apply.
     System,
     /// All: a probe asks whether somebody answers at the address of an instance, for which seldom anybody
-    /// issues a certificate. Nothing secret is sent.
+    /// issues a certificate. Nothing secret is sent, and no proxy is used, because it would answer for a dead instance.
     Anybody,
 }
 
@@ -92,24 +92,26 @@ pub(crate) async fn exchange(
         .fold(usual, |request, (name, value)| request.header(name, value))
         .body(Bytes::from(body))
         .map_err(|error| error.to_string())?;
-    // Plain HTTP needs no authorities, and loading them takes time.
-    let trust = if url.starts_with("http://") { Trust::Anybody } else { trust };
+    let client = client(trust, url.starts_with("https://"));
     let response =
-        client(trust).send(request, most, Instant::now() + UNLIMITED).await.map_err(|it| it.to_string())?;
+        client.send(request, most, Instant::now() + UNLIMITED).await.map_err(|it| it.to_string())?;
     let location = response.headers().get("location").and_then(|it| it.to_str().ok()).map(str::to_owned);
     Ok((Response { status: response.status().as_u16(), body: response.into_body().into() }, location))
 }
 
 /// These clients keep no connection, which would hide from a probe that the server no longer listens.
-fn client(trust: Trust) -> &'static Client {
-    fn new(insecure: bool) -> Client {
-        let config = Config { tls: Tls { insecure, ..Tls::default() }, ..Config::default() };
+fn client(trust: Trust, uses_tls: bool) -> &'static Client {
+    fn new(insecure: bool, proxies: Proxies) -> Client {
+        let config = Config { tls: Tls { insecure, ..Tls::default() }, proxies, ..Config::default() };
         Client::new(&config).expect("it reads no file")
     }
-    static SYSTEM: LazyLock<Client> = LazyLock::new(|| new(false));
-    static ANYBODY: LazyLock<Client> = LazyLock::new(|| new(true));
+    static VERIFYING: LazyLock<Client> = LazyLock::new(|| new(false, Proxies::from_env()));
+    // Plain HTTP needs no authorities, and loading them takes time.
+    static PLAIN: LazyLock<Client> = LazyLock::new(|| new(true, Proxies::from_env()));
+    static PROBING: LazyLock<Client> = LazyLock::new(|| new(true, Proxies::default()));
     match trust {
-        Trust::System => &SYSTEM,
-        Trust::Anybody => &ANYBODY,
+        Trust::System if uses_tls => &VERIFYING,
+        Trust::System => &PLAIN,
+        Trust::Anybody => &PROBING,
     }
 }

@@ -115,7 +115,7 @@ impl Kind {
         }
         let mut options = given;
         for option in self.options {
-            let said = || option.variable.and_then(&var).filter(|value| !value.is_empty());
+            let said = || option.variable.and_then(|name| crate::credential::trimmed(name, &var(name)?));
             if !options.contains_key(option.key)
                 && let Some(value) = said()
             {

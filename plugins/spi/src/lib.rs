@@ -97,6 +97,7 @@ mod client;
 pub mod conformance;
 mod connections;
 mod context;
+pub mod credential;
 mod directory;
 mod error;
 pub mod extensions;

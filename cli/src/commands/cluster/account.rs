@@ -183,6 +183,7 @@ impl Account {
     pub(super) async fn open(file: &ClusterFile) -> Result<Self, Failure> {
         let directory = temporary_directory()?;
         let mut setup = file.local_setup(directory.path())?;
+        file.blueprint.sign_in(&setup).await.map_err(|it| file.refused(it))?;
         // By default, a plugin declares the listing lag of 500 machines, and both creation and deletion wait for the lag.
         let is_small = file.cluster.pools().map(|it| it.size.max()).sum::<u32>() <= MACHINES_PER_PAGE;
         if is_small && builtin::kind(file.kind()).is_some_and(|it| it.takes("rate-limit")) {
@@ -302,7 +303,9 @@ impl Account {
             match found {
                 Err(error) if error.class == Class::Unsure && began.elapsed() < LISTING_TIMEOUT => {}
                 // A diagnosis has only a few seconds, so a slow first connection can fail it.
-                Ok(problems) if !problems.is_empty() && attempts < 3 => {}
+                Ok(problems)
+                    if attempts < 3
+                        && problems.iter().any(|it| !it.what.contains(spi::credential::REFUSED)) => {}
                 other => return other,
             }
             sleep(POLL_INTERVAL).await;

@@ -13,6 +13,7 @@ use super::account::Account;
 use super::program::{self, Target};
 use crate::commands::bootstrap;
 use crate::commands::changes::Declared;
+use crate::commands::cluster_access::docker;
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
 use crate::commands::cluster_spec::expand::CANNOT_START;
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -29,7 +30,9 @@ pub(super) async fn run(
 ) -> Result<Declared, Failure> {
     file.check_private_key(&file.authorized_keys()?)?;
     if file.cluster.is_kubernetes() {
-        Kubeconfigs::open(&file.name)?;
+        Kubeconfigs::open(&file.name)?.check(&file.name)?;
+    } else {
+        docker::check()?;
     }
     if let Some(bad) = account.problems().await.map_err(|it| file.refused(it))?.into_iter().next() {
         let failure = Failure::new(format!("cannot use the provider `{}`", file.kind()));
@@ -116,8 +119,9 @@ pub(super) async fn plan(file: &ClusterFile, declared: &Declared) -> String {
     let orchestrator = file.release().map_or("Docker Swarm".to_owned(), |it| format!("Kubernetes {it}"));
     let location = cluster.provider.location.as_ref().map(|it| format!(" in {it}")).unwrap_or_default();
     let table = crate::output::aligned(&["CREATE", "COUNT", "TYPE"], resources.chain(pools));
+    let account = file.account_line().await;
     let mut text =
-        format!("cluster `{}`: {orchestrator} on {}{location}\n\n{table}\n", file.name, file.kind());
+        format!("cluster `{}`: {orchestrator} on {}{location}\n{account}\n{table}\n", file.name, file.kind());
     if !cluster.access.from.is_empty() {
         let from = Vec::from_iter(cluster.access.from.iter().map(ToString::to_string));
         text += &format!("\nThe firewall admits {} to SSH and the APIs.\n", from.join(", "));

@@ -74,7 +74,12 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
     }
     let plan = match &declared {
         Some(declared) if start != Start::Continue => checks::plan(&file, declared).await,
-        _ => format!("continuing with cluster `{}`, which has {}", file.name, summary(&assets)),
+        _ => format!(
+            "continuing with cluster `{}`, which has {}\n{}",
+            file.name,
+            summary(&assets),
+            file.account_line().await
+        ),
     };
     if args.dry_run {
         return output::done(global.output, plan.trim_end());

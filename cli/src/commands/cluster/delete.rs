@@ -104,12 +104,14 @@ async fn delete(
     let mut others = managers.as_ref().map_or(Ok(Vec::new()), |it| check_with_managers(file, it))?;
     let goes = |it: &Asset| is_meant(it) && (args.delete_data || !it.holds_data);
     fencing::check_unlocked(assets.iter().filter(|it| goes(it)))?;
-    let table = plan(file, &assets, goes, managers.as_ref());
+    let account_line = file.account_line().await;
+    let table = account_line.clone() + &plan(file, &assets, goes, managers.as_ref());
     if args.dry_run {
         if has_namesake {
             report::warn(&format!("another cluster named `{name}` has {}", summary(&namesake)));
         }
-        return output::done(global.output, if assets.is_empty() { "nothing to delete" } else { &table });
+        let nothing = format!("{account_line}nothing to delete");
+        return output::done(global.output, if assets.is_empty() { &nothing } else { &table });
     }
     // An interrupted command may have requested something that is not listed yet.
     let exists = assets.iter().any(goes) || !matches!(record.phase, Phase::Absent | Phase::Running);
@@ -136,6 +138,9 @@ async fn delete(
         let remaining =
             fencing::tear_down(file, &account, control_plane, goes, until, &mut Steps::new()).await?;
         (assets, namesake) = remaining.into_iter().partition(is_meant);
+    }
+    if !exists {
+        account_line.lines().for_each(report::note);
     }
     // No listing has a member that the managers abandoned while its host was unreachable.
     if file.blueprint.features().hosts {

@@ -24,6 +24,8 @@ use crate::report::Failure;
 
 /// So many of the cheapest types in stock precede the usual ones, which rarely sell out.
 const CHEAP_TYPES: usize = 2;
+/// Enough for the error page of a proxy, so that its status is reported.
+const MAX_LOOKUP_BYTES: usize = 64 << 10;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
@@ -145,9 +147,10 @@ fn backups_line(args: &InitArgs) -> String {
 }
 
 async fn own_address(url: &str) -> Result<Ipv4Addr, Failure> {
-    let reply = http::get(url, Trust::System, 100, LOOKUP_TIMEOUT).await;
+    let reply = http::get(url, Trust::System, MAX_LOOKUP_BYTES, LOOKUP_TIMEOUT).await;
     let address = reply.and_then(|it| {
-        String::from_utf8_lossy(&it.body).trim().parse().map_err(|_| "it returned no IPv4 address".into())
+        let no_address = |_| format!("the response, with status {}, is not an IPv4 address", it.status);
+        String::from_utf8_lossy(&it.body).trim().parse().map_err(no_address)
     });
     address.map_err(|why| {
         Failure::new(format!("cannot get your public address from {url}"))

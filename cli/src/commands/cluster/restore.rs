@@ -109,7 +109,7 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
     if restore.is_in_place(&file) {
         check_version_has_run(&file, &earlier)?;
     }
-    let plan = plan(&file, &restore, &assets, &earlier);
+    let plan = file.account_line().await + &plan(&file, &restore, &assets, &earlier);
     if args.dry_run {
         return output::done(global.output, &plan);
     }

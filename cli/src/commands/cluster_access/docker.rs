@@ -46,6 +46,16 @@ fn include_line(cluster: &str) -> Result<String, Failure> {
     Ok(format!("Include {}\n", quoted(&home::directory(cluster)?.join("ssh_config"))?))
 }
 
+/// Fails if [`add`] could not create the context.
+pub(crate) fn check() -> Result<(), Failure> {
+    let store = docker_directory()?.join("contexts/meta");
+    home::check_writable(&store).map_err(|error| {
+        Failure::new(format!("cannot add a Docker context to {}", store.display()))
+            .cause(error.to_string())
+            .remedy("make that directory writable, or name another in DOCKER_CONFIG; nothing was changed")
+    })
+}
+
 /// Points the context at a control-plane machine.
 pub(crate) async fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Failure> {
     let (path, text) =

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -100,16 +100,54 @@ pub(crate) fn remove_directory(path: &Path) -> Result<(), Failure> {
 
 /// A missing file counts as empty.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
-    match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-        other => other.map_err(cannot_use(path)),
-    }
+    let bytes = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        other => other.map_err(cannot_use(path))?,
+    };
+    let text = model::draft::decode_text(&bytes)
+        .map_err(|it| cannot_use(path)(io::Error::other(it.what)).remedy(it.remedy))?;
+    Ok(text.into_owned())
 }
 
-/// Replaces a file of another program, and keeps a symbolic link to it.
-pub(super) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+/// A link may point to a file that does not exist yet.
+fn link_target(path: &Path) -> PathBuf {
     let target = path.canonicalize().or_else(|_| path.read_link().map(|it| path.with_file_name("").join(it)));
-    write_privately(target.as_deref().unwrap_or(path), text)
+    target.unwrap_or_else(|_| path.to_owned())
+}
+
+/// Fails unless this user may change the file or the directory, or may create it if it is missing.
+pub(super) fn check_writable(path: &Path) -> io::Result<()> {
+    let target = std::path::absolute(link_target(path))?;
+    let is_missing = |it: &Path| it.metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+    let existing = target.ancestors().find(|it| !is_missing(it)).unwrap_or(&target);
+    Ok(rustix::fs::access(existing, rustix::fs::Access::WRITE_OK)?)
+}
+
+/// Changes a file of another program, and keeps its mode, its owner and the links to it.
+pub(super) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+    let target = link_target(path);
+    let Ok(old) = target.metadata() else { return write_privately(&target, text) };
+    let is_only_ours = old.nlink() == 1 && old.uid() == rustix::process::geteuid().as_raw();
+    // Nothing can be renamed over a mount point, as in a development container, or within a read-only directory.
+    if is_only_ours && write_privately(&target, text).is_ok() {
+        // Some file systems have no modes.
+        let _ = std::fs::set_permissions(&target, old.permissions());
+        return Ok(());
+    }
+    overwrite(&target, text).map_err(cannot_use(path))
+}
+
+/// Unlike after a truncation, the file is a whole old or new text between the steps, even if the disk is full. Its formats all
+/// allow empty lines at the end.
+fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    let old_length = file.metadata()?.len();
+    let padding = |length: u64| "\n".repeat(length as usize);
+    let new_length = text.len() as u64;
+    file.write_all_at(padding(new_length.saturating_sub(old_length)).as_bytes(), old_length)?;
+    file.write_all_at((text.to_owned() + &padding(old_length.saturating_sub(new_length))).as_bytes(), 0)?;
+    file.set_len(new_length)?;
+    file.sync_all()
 }
 
 pub(super) fn in_home(path: &str) -> Result<PathBuf, Failure> {

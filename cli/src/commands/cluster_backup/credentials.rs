@@ -17,7 +17,7 @@ use crate::report::{self, Failure};
 const VARIABLES: [&str; 2] = ["INFRAKIT_BACKUP_ACCESS_KEY_ID", "INFRAKIT_BACKUP_SECRET_ACCESS_KEY"];
 
 pub(crate) fn access_key() -> Result<AccessKey, Failure> {
-    let key = VARIABLES.map(|it| std::env::var(it).unwrap_or_default().trim().to_owned());
+    let key = VARIABLES.map(|it| spi::credential::variable(it).unwrap_or_default());
     if key.iter().any(String::is_empty) {
         return Err(Failure::usage("the bucket in Backups.To needs an access key")
             .remedy(format!("set {}; nothing was changed", VARIABLES.join(" and "))));

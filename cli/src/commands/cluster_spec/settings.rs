@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use spi::{KindOption, Setup};
 
 use super::file::ClusterFile;
-use super::providers::variables_of;
+use super::providers::{blueprint_of, variables_of};
 use crate::commands::boot::manager::{FILES_DIR, update_script};
 use crate::commands::cluster_access::members;
 use crate::commands::request_id;
@@ -21,17 +21,19 @@ type Texts = BTreeMap<String, String>;
 /// The key in `Resolved` of the plugin's variables that were set at the creation.
 pub(super) const VARIABLES: &str = "Variables";
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|it| !it.is_empty())
+/// From the environment, or else from the login that the provider's own command line has saved.
+fn variable(kind: &str, name: &str) -> Option<String> {
+    let saved = || blueprint_of(kind).ok()?.saved_login()?.variables.get(name).cloned();
+    spi::credential::variable(name).or_else(saved)
 }
 
-fn options_of(kind: &str) -> impl Iterator<Item = &'static KindOption> {
+pub(super) fn options_of(kind: &str) -> impl Iterator<Item = &'static KindOption> {
     builtin::kind(kind).into_iter().flat_map(|it| it.options)
 }
 
 /// The options that a built-in plugin takes from this process's environment.
 pub(crate) fn options_in_environment(kind: &str) -> Texts {
-    let value = |it: &KindOption| variables_of(kind, it).find_map(variable);
+    let value = |it: &KindOption| variables_of(kind, it).find_map(|name| variable(kind, name));
     options_of(kind).filter_map(|it| Some((it.key.to_owned(), value(it)?))).collect()
 }
 
@@ -71,10 +73,10 @@ impl ClusterFile {
     }
 
     /// The value that the plugin on this machine uses for a variable, which may be set under another of its option's names.
-    pub(super) fn variable(&self, name: &str) -> Option<String> {
+    pub(crate) fn variable(&self, name: &str) -> Option<String> {
         match options_of(self.kind()).find(|it| variables_of(self.kind(), it).next() == Some(name)) {
-            Some(option) => variables_of(self.kind(), option).find_map(variable),
-            None => variable(name),
+            Some(option) => variables_of(self.kind(), option).find_map(|it| variable(self.kind(), it)),
+            None => variable(self.kind(), name),
         }
     }
 

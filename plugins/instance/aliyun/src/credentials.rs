@@ -74,7 +74,7 @@ impl Credentials {
                 .query("Action", "AssumeRoleWithOIDC")
                 .query("Version", "2015-04-01")
                 .query("Format", "JSON");
-            let token = read_file(&file)?.trim().to_owned();
+            let token = read_file(&file)?;
             let form = [
                 ("RoleArn", role),
                 ("OIDCProviderArn", provider),

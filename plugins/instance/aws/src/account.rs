@@ -29,7 +29,11 @@ pub(crate) struct Account {
 impl Account {
     pub(crate) fn of(setup: &Setup) -> Result<Self, NotMade> {
         let option = |key: &str| setup.options.get(key).cloned();
-        let tls = http::Tls { ca_file: option("ca-file").map(kit::pem::file), ..http::Tls::default() };
+        let of_profile = || aws_session::ca_bundle(option("profile").as_deref());
+        let tls = http::Tls {
+            ca_file: option("ca-file").map(std::path::PathBuf::from).or_else(of_profile).map(kit::pem::file),
+            ..http::Tls::default()
+        };
         let http = http::Client::new(&http::Config::for_api(tls))
             .map_err(|it| NotMade::Options(format!("ca-file: {it}")))?;
         if option("endpoint").is_some_and(|it| !spi::http::is_url(&it) || it.parse::<http::Uri>().is_err()) {

@@ -215,7 +215,7 @@ impl Api {
             "logs" => "CLOUDWATCH_LOGS".to_owned(),
             _ => service.to_uppercase(),
         };
-        let own = std::env::var(format!("AWS_ENDPOINT_URL_{id}")).ok().filter(|it| !it.is_empty());
+        let own = spi::credential::variable(&format!("AWS_ENDPOINT_URL_{id}"));
         let url =
             self.endpoint.clone().or(own).or(session.endpoint.clone()).unwrap_or(format!("https://{host}"));
         (format!("{}/", url.trim_end_matches('/')), region)

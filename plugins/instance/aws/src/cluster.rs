@@ -12,6 +12,7 @@ use blueprint::{Blueprint, Cluster, Features, Layout, PluginSettings, async_trai
 use spi::{Error, Setup};
 
 use crate::account::Account;
+use crate::wire::text;
 
 /// In the order of deletion. The role is last, because a policy that someone attached to it blocks its deletion.
 const TYPES: [&str; 10] = [
@@ -68,6 +69,21 @@ impl Blueprint for ClusterBlueprint {
             manager_options: [("profile".to_owned(), String::new())].into(),
             ..PluginSettings::default()
         })
+    }
+
+    async fn sign_in(&self, setup: &Setup) -> Result<(), Error> {
+        connect(setup)?.api.sessions.sign_in().await
+    }
+
+    async fn account(&self, setup: &Setup) -> Result<Option<String>, Error> {
+        let api = connect(setup)?.api;
+        let identity = api.call("sts:GetCallerIdentity", serde_json::json!({})).await?;
+        let source = api.sessions.current().await?.source;
+        Ok(Some(format!(
+            "{} ({}), credentials from {source}",
+            text(&identity["Account"]),
+            text(&identity["Arn"])
+        )))
     }
 
     async fn resolve(&self, _: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {

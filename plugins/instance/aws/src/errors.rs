@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aws_session::RENEW;
 use serde_json::Value;
+use spi::credential::REFUSED;
 use spi::{Class, Error, Shortage};
 
 use crate::wire::{self, text};
@@ -97,9 +98,9 @@ impl Failure {
         } else if is(&DENIED) {
             Error::internal(format!("{operation} is not permitted ({shown}); {ALLOW}"))
         } else if is(&EXPIRED) {
-            Error::new(Class::Unavailable, format!("the AWS credentials have expired ({shown}); {RENEW}"))
+            Error::new(Class::Unavailable, format!("AWS {REFUSED}, which have expired ({shown}); {RENEW}"))
         } else if is(&UNAUTHENTICATED) {
-            Error::new(Class::Unavailable, format!("AWS does not accept the credentials ({shown}); {RENEW}"))
+            Error::new(Class::Unavailable, format!("AWS {REFUSED} ({shown}); {RENEW}"))
         } else if status < 500 {
             // What a request refers to may exist later, so this is retried.
             Error::internal(what)

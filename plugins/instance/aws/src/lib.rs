@@ -37,7 +37,7 @@ pub const KIND: Kind = Kind {
         },
         KindOption {
             key: "profile",
-            summary: "profile in the AWS configuration files [default: from AWS_PROFILE]",
+            summary: "profile in the AWS configuration files [default: from AWS_PROFILE or AWS_DEFAULT_PROFILE]",
             variable: None,
         },
         KindOption {
@@ -67,7 +67,7 @@ pub const KIND: Kind = Kind {
         },
         KindOption {
             key: "ca-file",
-            summary: "PEM file with the certificate authorities to trust [default: those of the system]",
+            summary: "PEM file with the certificate authorities to trust [default: the profile's ca_bundle, or those of the system]",
             variable: Some("AWS_CA_BUNDLE"),
         },
         Freshness::lag_option("how long AWS may take to list a new resource [default: 60s]"),

@@ -172,9 +172,7 @@ impl Login for Credentials {
         if let Some(path) = variable("AZURE_FEDERATED_TOKEN_FILE") {
             let kind =
                 ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".into());
-            return self
-                .service_principal(client, vec![kind, ("client_assertion", read_file(&path)?.trim().into())])
-                .await;
+            return self.service_principal(client, vec![kind, ("client_assertion", read_file(&path)?)]).await;
         }
         let only_cli =
             variable("AZURE_TOKEN_CREDENTIALS").is_some_and(|it| it == "dev" || it == "AzureCliCredential");

@@ -4,6 +4,7 @@ use blueprint::{
     Blueprint, Cluster, Features, Layout, NodePool, Offer, PluginSettings, Price, TypeChoice, async_trait,
 };
 use cloud::json::{strings, text};
+use cloud::{Api, Request};
 use serde_json::Value;
 use spi::{Error, Setup};
 
@@ -26,8 +27,15 @@ impl Blueprint for ClusterBlueprint {
         })
     }
 
+    /// This needs the scope `account:read`.
+    async fn account(&self, setup: &Setup) -> Result<Option<String>, Error> {
+        let reply = connect(setup)?.json(Request::get("/v2/account")).await?;
+        let team = reply["account"]["team"]["name"].as_str().map(|it| format!("team {it}"));
+        Ok(team.or_else(|| reply["account"]["email"].as_str().map(str::to_owned)))
+    }
+
     async fn offers(&self, location: &str, setup: &Setup) -> Result<Vec<Offer>, Error> {
-        let api = crate::connect(setup).map_err(|it| Error::invalid(format!("Provider.Options: {it}")))?;
+        let api = connect(setup)?;
         // A region such as `nyc` stands for any of its data centers.
         let is_here = |size: &Value| strings(&size["regions"]).iter().any(|it| it.starts_with(location));
         let offer = |size: &Value| Offer {
@@ -60,4 +68,8 @@ impl Blueprint for ClusterBlueprint {
     fn layout(&self, _: &str, cluster: &Cluster) -> Result<Layout, Error> {
         Ok(Layout::in_existing_network(cluster))
     }
+}
+
+fn connect(setup: &Setup) -> Result<Api, Error> {
+    crate::connect(setup).map_err(|it| Error::invalid(format!("Provider.Options: {it}")))
 }

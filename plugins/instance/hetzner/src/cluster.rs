@@ -2,13 +2,14 @@
 
 mod add_ons;
 mod catalog;
+mod hcloud_context;
 mod service_resources;
 
 use blueprint::cloud_controller::{self, ServiceResources};
 use blueprint::{
     Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, FIREWALL, Features, KUBERNETES_PORT, LOAD_BALANCER,
-    Layout, Machines, NodePool, Offer, PluginSettings, add_fallback_types, api_ports, async_trait,
-    group_name, reference, wrong,
+    Layout, Machines, NodePool, Offer, PluginSettings, SavedLogin, add_fallback_types, api_ports,
+    async_trait, group_name, reference, wrong,
 };
 use cloud::Settings;
 use model::tags::{self, Tags};
@@ -54,6 +55,14 @@ impl Blueprint for ClusterBlueprint {
             variables: vec!["HCLOUD_TOKEN".into(), "HCLOUD_ENDPOINT".into()],
             ..PluginSettings::default()
         })
+    }
+
+    fn saved_login(&self) -> Option<&'static SavedLogin> {
+        hcloud_context::ACTIVE.as_ref().ok()?.as_ref()
+    }
+
+    async fn sign_in(&self, _: &Setup) -> Result<(), Error> {
+        hcloud_context::ACTIVE.as_ref().map(drop).map_err(Error::clone)
     }
 
     async fn resolve(&self, _: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {

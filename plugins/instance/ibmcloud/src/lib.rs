@@ -60,7 +60,7 @@ impl Login for Iam {
             Some(id) => vec![
                 grant("cr-token"),
                 ("profile_id", id),
-                ("cr_token", read_file(&self.0.require("token-file")?)?.trim().into()),
+                ("cr_token", read_file(&self.0.require("token-file")?)?),
             ],
         };
         let url = self.0.get("iam-endpoint").unwrap_or_else(|| "https://iam.cloud.ibm.com".into());

@@ -1,9 +1,14 @@
 //! Finds the region and the credentials as the AWS CLI does, and renews the credentials.
 
+mod profiles;
+mod program;
+
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use aws_config::profile::ProfileFileCredentialsProvider;
 use aws_config::provider_config::ProviderConfig;
+use aws_config::web_identity_token::WebIdentityTokenCredentialsProvider;
 use aws_config::{BehaviorVersion, Region};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::error::CredentialsError;
@@ -16,7 +21,10 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_types::body::SdkBody;
 use kit::http;
 use spi::Error;
+use spi::credential::variable;
 use tokio::time::Instant;
+
+use crate::profiles::Profiles;
 
 /// The remedy for credentials that have expired or are rejected.
 pub const RENEW: &str = "check the plugin's credentials and the clock of its machine, and renew an expired session with `aws login` or `aws sso login`";
@@ -34,6 +42,8 @@ pub struct Session {
     pub credentials: Credentials,
     /// From `AWS_ENDPOINT_URL` or the profile.
     pub endpoint: Option<String>,
+    /// Where the credentials are from, for messages.
+    pub source: String,
 }
 
 /// Nothing is searched before the first call, so a plugin that is not used contacts no metadata service.
@@ -59,7 +69,8 @@ impl Sessions {
     /// With these keys only, whatever the environment has.
     pub fn with_keys(region: &str, id: &str, secret: &str, http: http::Client) -> Self {
         let credentials = Credentials::new(id, secret, None, None, "given");
-        let given = Some(Session { region: region.to_owned(), credentials, endpoint: None });
+        let source = "an access key".to_owned();
+        let given = Some(Session { region: region.to_owned(), credentials, endpoint: None, source });
         Self { given, ..Self::new(None, None, http) }
     }
 
@@ -87,18 +98,49 @@ impl Sessions {
         self.latest.lock().await.iter_mut().for_each(|it| it.renew_at = it.at + MIN_AGE);
     }
 
+    /// Lets the user enter an MFA code if the profile needs one, which a call with a deadline cannot wait for. It also reports
+    /// damaged files, before they can pass for an outage.
+    pub async fn sign_in(&self) -> Result<(), Error> {
+        if self.keys_in_environment()?.is_some() {
+            return Ok(());
+        }
+        let profiles = Profiles::read(self.profile.as_deref());
+        match profiles.obstacle() {
+            Some(obstacle) => program::credentials(&profiles.name, obstacle, true).await.map(drop),
+            None => profiles.check(),
+        }
+    }
+
+    /// As with `aws --profile`, these keys do not count beside the option `profile`: they may belong to another account.
+    fn keys_in_environment(&self) -> Result<Option<Credentials>, Error> {
+        let Some(id) = variable("AWS_ACCESS_KEY_ID").filter(|_| self.profile.is_none()) else {
+            return Ok(None);
+        };
+        let secret = variable("AWS_SECRET_ACCESS_KEY").ok_or_else(|| {
+            Error::internal("AWS_ACCESS_KEY_ID is set without AWS_SECRET_ACCESS_KEY; set both, or neither")
+        })?;
+        let token = variable("AWS_SECURITY_TOKEN").or_else(|| variable("AWS_SESSION_TOKEN"));
+        Ok(Some(Credentials::new(id, secret, token, None, "environment")))
+    }
+
     async fn search(&self) -> Result<Session, Error> {
         let client = self.http.clone();
         let http = http_client_fn(move |settings, _| {
             let timeout = settings.read_timeout().unwrap_or(Duration::from_secs(10));
             SharedHttpConnector::new(SdkConnector { client: client.clone(), timeout })
         });
-        let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(http.clone());
-        if let Some(region) = &self.region {
-            loader = loader.region(Region::new(region.clone()));
+        let profiles = Profiles::read(self.profile.as_deref());
+        let keys = self.keys_in_environment()?;
+        if keys.is_none() && profiles.obstacle().is_none() {
+            profiles.check()?;
         }
-        if let Some(profile) = &self.profile {
-            loader = loader.profile_name(profile);
+        let mut loader = aws_config::defaults(BehaviorVersion::latest())
+            .http_client(http.clone())
+            .profile_files(profiles.files.clone())
+            .profile_name(&profiles.name);
+        let in_environment = || ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(variable);
+        if let Some(region) = self.region.clone().or_else(in_environment) {
+            loader = loader.region(Region::new(region));
         }
         let config = loader.load().await;
         let region = config.region().map(Region::to_string).ok_or_else(|| {
@@ -112,29 +154,66 @@ impl Sessions {
                 "`{region}` is not an AWS region; use a name such as eu-west-1"
             )));
         }
-        let provider = match &self.profile {
-            // As with `aws --profile`, keys in the environment do not count: they may belong to another account.
-            Some(name) => {
-                let settings = ProviderConfig::without_region()
-                    .with_http_client(http)
-                    .with_region(config.region().cloned());
-                SharedCredentialsProvider::new(
-                    ProfileFileCredentialsProvider::builder().configure(&settings).profile_name(name).build(),
-                )
-            }
-            None => config.credentials_provider().ok_or_else(no_credentials)?,
+        let settings =
+            ProviderConfig::without_region().with_http_client(http).with_region(config.region().cloned());
+        let (credentials, source) = match keys {
+            Some(keys) => (keys, "AWS_ACCESS_KEY_ID".to_owned()),
+            None => self.load(&profiles, &settings, config.credentials_provider()).await?,
         };
-        let credentials = provider.provide_credentials().await.map_err(|error| match error {
-            CredentialsError::CredentialsNotLoaded(_) => match &self.profile {
-                Some(name) => Error::internal(format!(
-                    "the AWS profile `{name}` has no credentials; correct the option `profile`"
-                )),
-                None => no_credentials(),
-            },
-            error => Error::internal(format!("cannot load the AWS credentials: {}; {RENEW}", causes(&error))),
-        })?;
-        Ok(Session { region, credentials, endpoint: config.endpoint_url().map(str::to_owned) })
+        let endpoint = config.endpoint_url().map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned);
+        Ok(Session { region, credentials, endpoint, source })
     }
+
+    /// Returns the credentials with their source. `default_chain` ends with the role of the container or the machine.
+    async fn load(
+        &self,
+        profiles: &Profiles,
+        settings: &ProviderConfig,
+        default_chain: Option<SharedCredentialsProvider>,
+    ) -> Result<(Credentials, String), Error> {
+        const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+        let name = &profiles.name;
+        let profile = format!("the profile `{name}`");
+        if let Some(obstacle) = profiles.obstacle() {
+            return Ok((program::credentials(name, obstacle, false).await?, profile));
+        }
+        // Unlike the SDK, the AWS CLI prefers a web identity to a profile that has no role.
+        if self.profile.is_none()
+            && variable(WEB_IDENTITY).is_some()
+            && profiles.setting("role_arn").is_none()
+        {
+            let provider = WebIdentityTokenCredentialsProvider::builder().configure(settings).build();
+            return Ok((provided(&provider).await?.ok_or_else(no_credentials)?, WEB_IDENTITY.to_owned()));
+        }
+        let provider = ProfileFileCredentialsProvider::builder().configure(settings);
+        let provider = provider.profile_files(profiles.files.clone()).profile_name(name).build();
+        if let Some(credentials) = provided(&provider).await? {
+            return Ok((credentials, profile));
+        }
+        if self.profile.is_some() {
+            return Err(Error::internal(format!(
+                "the AWS profile `{name}` has no credentials; correct the option `profile`"
+            )));
+        }
+        let credentials = provided(&default_chain.ok_or_else(no_credentials)?).await?;
+        Ok((credentials.ok_or_else(no_credentials)?, "the role of this machine".to_owned()))
+    }
+}
+
+/// None if the provider does not apply.
+async fn provided(provider: &impl ProvideCredentials) -> Result<Option<Credentials>, Error> {
+    match provider.provide_credentials().await {
+        Ok(credentials) => Ok(Some(credentials)),
+        Err(CredentialsError::CredentialsNotLoaded(_)) => Ok(None),
+        Err(error) => {
+            Err(Error::internal(format!("cannot load the AWS credentials: {}; {RENEW}", causes(&error))))
+        }
+    }
+}
+
+/// The setting `ca_bundle` of the profile that this option, or else the environment, selects.
+pub fn ca_bundle(profile: Option<&str>) -> Option<PathBuf> {
+    Profiles::read(profile).setting("ca_bundle").map(profiles::expand_home)
 }
 
 fn time_left(session: &Session) -> Duration {

@@ -59,6 +59,22 @@ pub trait Blueprint: Send + Sync {
     /// How its plugin is started. This depends only on the file, because a dead cluster must be deletable.
     fn plugin(&self, name: &str, cluster: &Cluster) -> Result<PluginSettings, Error>;
 
+    /// The login that the provider's own command line has saved, if the environment has no credentials. It is the same for the whole
+    /// life of the process.
+    fn saved_login(&self) -> Option<&'static SavedLogin> {
+        None
+    }
+
+    /// Runs before the plugin starts on this machine, and may prompt the user. It fails if the selected credentials are unusable.
+    async fn sign_in(&self, _setup: &Setup) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// What the provider calls the account of the credentials, if its API tells that. The text is shown in plans.
+    async fn account(&self, _setup: &Setup) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
     /// Checks the location, types and images with the provider, and adds what [`Blueprint::layout`] needs to `cluster.resolved`.
     ///
     /// It creates nothing, and changes no entry that exists. If no entry is missing, it must not call the provider, so that a resize
@@ -107,6 +123,14 @@ pub trait Blueprint: Send + Sync {
     fn login(&self, _cluster: &Cluster, _instance: &Description) -> Option<SshLogin> {
         None
     }
+}
+
+/// Credentials from the configuration of a provider's command line.
+pub struct SavedLogin {
+    /// Where they are, for messages.
+    pub origin: String,
+    /// Values for those of the plugin's environment variables that are not set.
+    pub variables: BTreeMap<&'static str, String>,
 }
 
 /// What a provider supports. The manual's table is generated from these.

@@ -12,8 +12,8 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use crate::deadline;
-use crate::errors::Dialect;
 pub use crate::errors::unavailable;
+use crate::errors::{Dialect, with_refusal};
 use crate::json::text;
 use crate::request::{Reply, Request};
 pub(crate) use lockout::LockoutGuard;
@@ -22,6 +22,7 @@ pub(crate) use lockout::LockoutGuard;
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// After a login that failed without a rejection, as in an outage, callers get its error for this long.
 const LOGIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_CREDENTIALS_FILE: usize = 1 << 20;
 
 /// The errors of OAuth 2 token endpoints, and of other logins with JSON replies.
 const JSON_LOGIN: Dialect = Dialect::new(|reply| {
@@ -172,12 +173,13 @@ pub async fn exchange_in(dialect: &Dialect, client: &http::Client, request: Requ
     if reply.status.is_success() {
         return Ok(reply);
     }
+    let mut why = (dialect.explain)(&reply)
+        .map_or_else(|| format!("HTTP status {}", reply.status), |(_, message)| kit::escape::line(&message));
     if dialect.is_signed_out(&reply) || is_refused_grant(&reply) {
         // Not every login belongs to a session.
         let _ = WAS_REJECTED.try_with(|it| it.set(true));
+        why = with_refusal(&why);
     }
-    let why = (dialect.explain)(&reply)
-        .map_or_else(|| format!("HTTP status {}", reply.status), |(_, message)| kit::escape::line(&message));
     Err(unavailable(format!("the login ({}) failed: {why}; check the plugin's credentials", request.what())))
 }
 
@@ -198,10 +200,15 @@ pub async fn from_metadata(request: Request) -> Result<Reply, Error> {
     WAS_REJECTED.scope(Cell::new(false), exchange(&client, request)).await
 }
 
-/// The text of a file with credentials.
+/// The text of a file with credentials, without the line break after a token.
 pub fn read_file(path: &str) -> Result<String, Error> {
-    std::fs::read_to_string(path)
-        .map_err(|error| unavailable(format!("cannot read {path}: {error}; check the plugin's credentials")))
+    let bytes = spi::read_limited(path.as_ref(), MAX_CREDENTIALS_FILE).map_err(|error| {
+        unavailable(format!("cannot read {path}: {error}; check the plugin's credentials"))
+    })?;
+    let text =
+        model::draft::decode_text(&bytes).map_err(|it| unavailable(format!("cannot read {path}: {it}")))?;
+    spi::credential::trimmed("", &text)
+        .ok_or_else(|| unavailable(format!("{path} is empty; check the plugin's credentials")))
 }
 
 /// A file with credentials in JSON.

@@ -90,7 +90,10 @@ impl Dialect {
             explained.unwrap_or_else(|| (String::new(), format!("HTTP status {}", reply.status)));
         let text = combined(&what, &code, &message);
         if self.is_signed_out(reply) {
-            return Error::new(Class::Unavailable, format!("{text}; check the plugin's credentials"));
+            return Error::new(
+                Class::Unavailable,
+                format!("{}; check the plugin's credentials", with_refusal(&text)),
+            );
         }
         self.by_code(&what, &code, &message, delay).unwrap_or_else(|| match reply.status.as_u16() {
             429 => Error::exhausted(Shortage::Throttled, delay, text),
@@ -110,6 +113,11 @@ pub fn unless_missing<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(error) if error.class == Class::NotFound => Ok(None),
         other => other.map(Some),
     }
+}
+
+/// Marks a message as a definite refusal of the credentials.
+pub(crate) fn with_refusal(message: &str) -> String {
+    format!("{message} (the provider {})", spi::credential::REFUSED)
 }
 
 /// The error for missing or unusable credentials.

@@ -145,6 +145,12 @@ impl Request {
             builder = builder.header("content-length", "0");
         }
         for (name, value) in &self.headers {
+            if value.contains(['\r', '\n']) {
+                return Err(Error::internal(format!(
+                    "{} was not sent: the value for its header `{name}` has several lines; check the plugin's credentials",
+                    self.what()
+                )));
+            }
             builder = builder.header(name, value);
         }
         let request = builder.body(self.body.clone()).map_err(|error| {

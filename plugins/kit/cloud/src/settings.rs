@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use kit::http::{self, Config, Tls};
+use spi::credential::trimmed;
+pub use spi::credential::variable;
 use spi::{Error, KindOption, NotMade, Setup};
 
 use crate::api::Api;
@@ -58,11 +60,6 @@ macro_rules! options {
 /// For each key of an option, its further environment variables. A plugin exports these, because a cluster's managers need their values.
 pub type Aliases = &'static [(&'static str, &'static [&'static str])];
 
-/// An environment variable, unless it is empty.
-pub fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|it| !it.is_empty())
-}
-
 /// A file in the user's home directory.
 pub fn in_home(path: &str) -> String {
     std::env::home_dir().unwrap_or_default().join(path).display().to_string()
@@ -93,9 +90,9 @@ impl Settings {
         self
     }
 
-    /// An option, unless it is empty.
+    /// An option without the white space around it, unless it is empty.
     pub fn get(&self, key: &str) -> Option<String> {
-        self.options.get(key).filter(|it| !it.is_empty()).cloned()
+        trimmed(key, self.options.get(key)?)
     }
 
     /// An option without which no request can be made.

@@ -60,8 +60,7 @@ fn without_logins(text: &str) -> String {
 impl Results {
     pub(super) fn new(original: &str, file: &ClusterFile) -> Self {
         let variables = file.plugin.variables.iter().chain(&file.cluster.provider.environment);
-        let secrets =
-            variables.filter_map(|it| std::env::var(it).ok()).chain(access_key().into_iter().flatten());
+        let secrets = variables.filter_map(|it| file.variable(it)).chain(access_key().into_iter().flatten());
         Self {
             cluster: original.to_owned(),
             copy: file.name.clone(),
