@@ -78,7 +78,12 @@ impl Tls {
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// The cryptography of the managers' TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but certificates and signatures need ring anyway"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 

@@ -4,7 +4,7 @@
 need_lab() {
     if [ "$(id -u)" != 0 ] || ! has_program apt-get; then cannot_run "the machines need root and apt"; fi
     has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
-    need_python_packages "${cache:?}/grpcio" grpcio==1.85.1
+    need_python_packages "${cache:?}/grpcio" grpcio==1.86.1
     export LAB=$cache/machines INFRAKIT_TEST_GRPCIO=$cache/grpcio/bin/python
     cluster-tests/machines/build
 }

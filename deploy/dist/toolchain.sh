@@ -4,7 +4,6 @@
 # Zig's C and C++ compiler targets any architecture and glibc version, and links its C++ library statically.
 
 GLIBC=2.28
-DIST_RUST=1.94.0
 ZIG=0.15.2
 declare -A CPU=([amd64]=x86_64 [arm64]=aarch64)
 
@@ -12,25 +11,18 @@ rust_target() { # architecture
     echo "${CPU[$1]}-unknown-linux-gnu"
 }
 
-need_dist_toolchain() {
-    local targets=("$(rust_target amd64)" "$(rust_target arm64)")
-    need_python_packages "${cache:?}/zig" "ziglang==$ZIG" cargo-zigbuild==0.24.1
+need_dist_toolchain() { # architecture
+    need_python_packages "${cache:?}/zig" "ziglang==$ZIG" cargo-zigbuild==0.25.1
     export CARGO_ZIGBUILD_PYTHON_PATH=$cache/zig/bin/python ZIG_GLOBAL_CACHE_DIR=$cache/zig/cache
-    if has_program micromamba; then
-        targets=("${targets[@]/%/=$DIST_RUST}")
-        need_conda_packages "$cache/dist-rust" "rust=$DIST_RUST" "${targets[@]/#/rust-std-}"
-        export RUSTC=$cache/dist-rust/bin/rustc
-    else
-        has_program rustup || fail "Rust $DIST_RUST is needed for two architectures" "install rustup or micromamba"
-        rustup toolchain install "$DIST_RUST" --no-self-update --profile minimal "${targets[@]/#/--target=}"
-        RUSTC=$(rustup which --toolchain "$DIST_RUST" rustc)
-        export RUSTC
-    fi
+    local target
+    target=$(rust_target "$1")
+    [ -d "$(rustc --print target-libdir --target "$target")" ] || rustup target add "$target" \
+        || fail "Rust's standard library for $target is missing" "install it with 'rustup target add $target'"
 }
 
 # Writes $CARGO_TARGET_DIR/TARGET/dist/infrakit.
 build_dist_program() ( # architecture
-    need_dist_toolchain
+    need_dist_toolchain "$1"
     zig_target=${CPU[$1]}-linux-gnu.$GLIBC
     # By default, Zig adds debug information and a sanitizer.
     need_rocksdb -O1 "$(nproc)" "$zig_target-zig-$ZIG" \

@@ -120,7 +120,7 @@ impl Moment {
         let shown = self.seconds.saturating_add(i64::from(self.zone.offset_seconds));
         let shown =
             Timestamp::from_second(shown).unwrap_or(if shown < 0 { Timestamp::MIN } else { Timestamp::MAX });
-        shown.to_zoned(TimeZone::UTC).datetime()
+        shown.to_zoned_datetime(TimeZone::UTC).datetime()
     }
 
     /// The moment by a layout such as `2006-01-02`.

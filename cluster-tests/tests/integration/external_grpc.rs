@@ -132,16 +132,15 @@ impl Autoscaler {
             |key: &str| CertificateDer::pem_file_iter(config[key]).unwrap().map(Result::unwrap);
         let mut roots = rustls::RootCertStore::empty();
         roots.add_parsable_certificates(certificates("cacert"));
-        let mut tls =
-            rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .unwrap()
-                .with_root_certificates(roots)
-                .with_client_auth_cert(
-                    certificates("cert").collect(),
-                    PrivateKeyDer::from_pem_file(config["key"]).unwrap(),
-                )
-                .unwrap();
+        let mut tls = rustls::ClientConfig::builder_with_provider(api::tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_client_auth_cert(
+                certificates("cert").collect(),
+                PrivateKeyDer::from_pem_file(config["key"]).unwrap(),
+            )
+            .unwrap();
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let (tls, address) = (tokio_rustls::TlsConnector::from(Arc::new(tls)), config["address"].to_owned());
         let host = ServerName::try_from(address.rsplit_once(':').unwrap().0.to_owned()).unwrap();

@@ -425,7 +425,7 @@ mod tests {
         }
 
         async fn next_event(&self, _: &PluginName) -> Result<InstanceEvent, String> {
-            if self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_err() {
+            if self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_err() {
                 std::future::pending::<()>().await;
             }
             tokio::task::yield_now().await;

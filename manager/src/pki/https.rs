@@ -69,12 +69,10 @@ impl CertificateFiles {
         let chain = chain.map_err(|error| unreadable(&self.chain, error.to_string()))?;
         let key = PrivateKeyDer::from_pem_slice(text(&self.key)?.as_bytes())
             .map_err(|error| unreadable(&self.key, error.to_string()))?;
-        CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).map(Arc::new).map_err(
-            |error| {
-                let (chain, key) = (self.chain.display(), self.key.display());
-                failed(format!("{chain} is not a certificate for the key in {key}"), error.to_string())
-            },
-        )
+        CertifiedKey::from_der(chain, key, &api::tls::provider()).map(Arc::new).map_err(|error| {
+            let (chain, key) = (self.chain.display(), self.key.display());
+            failed(format!("{chain} is not a certificate for the key in {key}"), error.to_string())
+        })
     }
 
     fn modified(&self) -> [Option<SystemTime>; 2] {

@@ -1,6 +1,7 @@
 //! JSON documents, read into trees.
 
 use jsonc_parser::ast;
+use jsonc_parser::common::Ranged;
 
 use super::tree::{Key, Node, Tree, Value};
 use crate::problem::{Place, Problem};
@@ -70,7 +71,7 @@ fn from_json(value: ast::Value<'_>, lines: &Lines<'_>) -> Node {
                     .into_iter()
                     .map(|property| {
                         let key = Key {
-                            place: lines.place(property.range.start),
+                            place: lines.place(property.name.start()),
                             name: property.name.into_string(),
                             older: None,
                         };

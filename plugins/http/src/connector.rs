@@ -39,7 +39,7 @@ impl Proxies {
 
     /// One proxy for all URLs.
     pub fn all(url: &str) -> Self {
-        Self(Some(Arc::new(Matcher::builder().all(url).build())))
+        Self(Some(Arc::new(Matcher::builder().all(url).build_lossy())))
     }
 
     fn for_url(&self, url: &Uri) -> Option<Intercept> {

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 pub use bytes::Bytes;
 pub use connector::{Connector, Proxies};
 pub use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, header};
-pub use tls::{PemFile, Tls, TlsError, TlsFile};
+pub use tls::{PemFile, Tls, TlsError, TlsFile, crypto_provider};
 
 /// Load balancers commonly close a connection that is idle for 60 s. A request that races with that has an unknown outcome.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(25);

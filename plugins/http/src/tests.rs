@@ -89,10 +89,9 @@ async fn https_is_tunnelled_and_verified_against_the_ca_file_on_one_pooled_conne
     let ca_file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&ca_file, own.cert.pem()).expect("a file");
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config =
-        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_protocol_versions(&[&rustls::version::TLS12])
-            .and_then(|it| it.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key));
+    let config = rustls::ServerConfig::builder_with_provider(crate::crypto_provider())
+        .with_protocol_versions(&[&rustls::version::TLS12])
+        .and_then(|it| it.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key));
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.expect("a server")));
     let (proxy, address) = listen().await;
     let tunnel = async || {

@@ -78,7 +78,7 @@ impl TlsFile {
 
 impl Tls {
     pub(crate) fn config(&self) -> Result<ClientConfig, TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = crypto_provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions");
@@ -172,4 +172,13 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
+}
+
+/// The cryptography of TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but certificates and signatures need ring anyway"
+)]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }

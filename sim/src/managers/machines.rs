@@ -239,7 +239,7 @@ impl Machines {
         let outage_ends = Instant::now() + Duration::from_secs(raft::between(0, 240));
         for number in [first, second] {
             self.make_unhealthy(number, FOR_GOOD);
-            self.lock()[number].undeletable_until = Some(outage_ends).filter(|_| !in_order);
+            self.lock()[number].undeletable_until = (!in_order).then_some(outage_ends);
         }
         self.lock()[second].drains_after = in_order.then_some(first);
     }

@@ -112,8 +112,8 @@ mod tests {
         pb::Group {
             id: name.into(),
             converged,
-            waits: Some(wait).filter(|_| !acts.is_empty()).into_iter().collect(),
-            conditions: Some(stalled).filter(|_| is_trouble).into_iter().collect(),
+            waits: (!acts.is_empty()).then_some(wait).into_iter().collect(),
+            conditions: is_trouble.then_some(stalled).into_iter().collect(),
             ..pb::Group::default()
         }
     }

@@ -23,7 +23,7 @@ impl Instances for Slow {
         if let Some(meeting) = self.meeting.as_ref().filter(|_| properties.as_json().contains("meet")) {
             meeting.wait().await;
         }
-        match self.unfinished.fetch_update(SeqCst, SeqCst, |it| it.checked_sub(1)) {
+        match self.unfinished.try_update(SeqCst, SeqCst, |it| it.checked_sub(1)) {
             Ok(_) => Err(Error::unsure(format!("the validation {}", spi::STILL_RUNNING))),
             Err(_) => Ok(()),
         }

@@ -103,8 +103,10 @@ impl Builder {
 
 /// The entry's spec with the current name of its enrollment, if it has a former one.
 pub(super) fn with_name_of(owner: &ObjectKey, entry: &GroupState) -> Option<GroupSpec> {
-    let template = Some(&entry.spec.template)
-        .filter(|_| !entry.inherited.is_empty() && entry.intents.is_empty() && budget::has_room())?;
+    if entry.inherited.is_empty() || !entry.intents.is_empty() || !budget::has_room() {
+        return None;
+    }
+    let template = &entry.spec.template;
     let (mut extras, mut spec) = (owned::extras_of(template), (*entry.spec).clone());
     extras["Tags"][owned::ENROLLMENT_TAG] = (*owner.name).into();
     spec.template.flavor.properties = as_data(&extras);

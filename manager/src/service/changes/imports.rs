@@ -65,7 +65,7 @@ impl<'a> Importer<'a> {
                     Err(error) if is_full && error.code == Code::PluginUnavailable => continue,
                     other => other?,
                 };
-                let written = Some(it.logical_id.as_str().into()).filter(|_| !it.logical_id.is_empty());
+                let written = (!it.logical_id.is_empty()).then(|| it.logical_id.as_str().into());
                 let logical_id = written.or_else(|| listed.as_ref()?.logical_id.clone());
                 if let Some((world, mut listed)) = self.world.zip(listed) {
                     listed.tags.insert(tags::GROUP.to_owned(), spec.id.to_string());

@@ -106,7 +106,7 @@ impl Service {
         allow_missing: bool,
         asks_plugins: bool,
     ) -> Result<Vec<pb::ObjectChange>, Error> {
-        let world = Some(&*self.world).filter(|_| asks_plugins);
+        let world = asks_plugins.then_some(&*self.world);
         let mut previews: Vec<Preview> = Vec::new();
         let largest = objects.iter().map(|it| it.spec.document.as_json().len()).max().unwrap_or(1);
         for batch in objects.chunks((MAX_BATCH_BYTES / largest).clamp(1, MAX_CONCURRENT_VALIDATIONS)) {

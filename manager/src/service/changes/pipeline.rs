@@ -132,7 +132,7 @@ impl Service {
             item.ignores_windows = set.ignores_windows;
         }
         prune::inherit_sizes(state, &keys, &set.objects, &mut groups);
-        let mut importer = Importer::new(state, Some(&*self.world).filter(|_| asks_plugins));
+        let mut importer = Importer::new(state, asks_plugins.then_some(&*self.world));
         importer.add_to_groups(&mut groups, &set.takeovers).await?;
         importer.add_to_resources(&mut set.objects, &renames, &set.takeovers).await?;
         let endangered = self.endangered(state, &groups, asks_plugins).await;

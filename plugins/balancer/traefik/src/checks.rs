@@ -103,11 +103,7 @@ pub(crate) fn check_certificate(path: &Path) -> Result<(), Error> {
         return wrong("must have a certificate and its private key in PEM format");
     };
     // Traefik supports more kinds of keys, so other errors say nothing.
-    match rustls::sign::CertifiedKey::from_der(
-        vec![certificate],
-        key,
-        &rustls::crypto::ring::default_provider(),
-    ) {
+    match rustls::sign::CertifiedKey::from_der(vec![certificate], key, &kit::http::crypto_provider()) {
         Err(rustls::Error::InconsistentKeys(_)) => wrong("has the private key of another certificate"),
         _ => Ok(()),
     }

@@ -24,7 +24,7 @@ pub(crate) fn client_config(authority: &Credential) -> Result<ClientConfig, Box<
     let own = authority.issue("infrakit", "system:masters", CLIENT_LIFETIME)?;
     let mut roots = RootCertStore::empty();
     roots.add(authority.der().into())?;
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(kit::http::crypto_provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_client_auth_cert(vec![own.der().into()], PrivateKeyDer::from_pem_slice(own.key.as_bytes())?)?;

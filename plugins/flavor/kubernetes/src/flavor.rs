@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jiff::Timestamp;
+use k8s_openapi::jiff::Timestamp;
 use model::{Allocation, Description, Health, Opaque, Problem};
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use futures_util::future::join_all;
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use model::Health;
 use spi::Verdict;

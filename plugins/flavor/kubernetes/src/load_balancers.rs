@@ -2,8 +2,8 @@
 //!
 //! Otherwise a load balancer would send connections to the machine until its own health check fails.
 
-use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Node, Service};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use kube::api::ListParams;
 use serde_json::json;

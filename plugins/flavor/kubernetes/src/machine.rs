@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use model::Description;
 use model::tags::{self, Tags};

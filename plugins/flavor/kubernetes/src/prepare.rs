@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use jiff::Timestamp;
+use k8s_openapi::jiff::Timestamp;
 use model::{Allocation, tags};
 use spi::{Attachment, Error, InstanceSpec};
 

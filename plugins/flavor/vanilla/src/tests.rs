@@ -126,7 +126,7 @@ async fn https() -> u16 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let own = rcgen::generate_simple_self_signed(vec!["elsewhere".to_owned()]).expect("a certificate");
     let key = rustls::pki_types::PrivateKeyDer::try_from(own.signing_key.serialize_der()).expect("a key");
-    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+    let provider = kit::http::crypto_provider();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

@@ -161,6 +161,7 @@ impl Containers {
                 | Status::PAUSED
                 | Status::RESTARTING
                 | Status::EXITED
+                | Status::STOPPED
                 | Status::STOPPING
                 | Status::EMPTY => {
                     let has_init = found.tags.contains_key(boot::LABEL);

@@ -77,7 +77,7 @@ impl Listing {
         tags.extend(added);
         let ours = tags.keys().any(|key| key.starts_with(PREFIX))
             && self.namespace.iter().all(|(key, value)| tags.get(key) == Some(value));
-        Some(Found { id: summary.id.clone()?, summary, tags }).filter(|_| ours)
+        ours.then_some(Found { id: summary.id.clone()?, summary, tags })
     }
 }
 

@@ -71,7 +71,7 @@ impl Maker {
         if policy == PullPolicy::Always {
             return self.pulls.ensure(docker, image, until).await;
         }
-        match docker.inspect_image(image).await {
+        match docker.inspect_image(image, None::<bollard::query_parameters::InspectImageOptions>).await {
             Ok(_) => Ok(()),
             Err(error) if engine::status(&error) == Some(404) && policy == PullPolicy::Never => {
                 Err(Error::new(

@@ -264,8 +264,8 @@ fn request(network: &Network, address: Option<IpAddr>) -> Result<NetworkCreateRe
 /// What a container has in a network.
 pub(crate) fn endpoint(address: Option<IpAddr>) -> EndpointSettings {
     let ipam = address.map(|address| EndpointIpamConfig {
-        ipv4_address: Some(address.to_string()).filter(|_| address.is_ipv4()),
-        ipv6_address: Some(address.to_string()).filter(|_| address.is_ipv6()),
+        ipv4_address: address.is_ipv4().then(|| address.to_string()),
+        ipv6_address: address.is_ipv6().then(|| address.to_string()),
         ..EndpointIpamConfig::default()
     });
     EndpointSettings { ipam_config: ipam, ..EndpointSettings::default() }

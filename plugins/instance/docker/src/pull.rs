@@ -111,7 +111,7 @@ impl Pulls {
     pub(crate) async fn check(&self, docker: &Docker, image: &str) -> Result<(), Error> {
         let reference = Reference::of(image);
         let asked = async {
-            match docker.inspect_image(image).await {
+            match docker.inspect_image(image, None::<bollard::query_parameters::InspectImageOptions>).await {
                 Err(error) if engine::status(&error) == Some(404) => {}
                 Ok(_) | Err(_) => return Ok(()),
             }

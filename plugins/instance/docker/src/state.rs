@@ -65,7 +65,7 @@ fn of(status: Status, making: bool, facts: Facts) -> InstanceState {
         Status::RUNNING | Status::STOPPING => booted(boot),
         Status::PAUSED => say(RunStatus::Paused, ""),
         Status::RESTARTING => ended(RunStatus::Failed, "the container is in a restart loop"),
-        Status::EXITED => match (exit_code, boot) {
+        Status::EXITED | Status::STOPPED => match (exit_code, boot) {
             (_, Some(Boot::Never | Boot::Runs { .. } | Boot::CutOff)) => {
                 ended(RunStatus::Failed, "the container exited before its Init script finished")
             }
@@ -183,6 +183,7 @@ impl States {
             | Status::STOPPING
             | Status::PAUSED
             | Status::EXITED
+            | Status::STOPPED
             | Status::REMOVING
             | Status::DEAD
             | Status::EMPTY => {
@@ -206,13 +207,16 @@ impl States {
             | Status::PAUSED
             | Status::RESTARTING
             | Status::EXITED
+            | Status::STOPPED
             | Status::REMOVING
             | Status::DEAD => self.end(docker, id, listed).await?,
         };
         let Some(end) = end else { return Ok(facts) };
         facts.exit_code = match status(listed) {
             // One that restarts may run again by now, and then its code is that of nothing yet.
-            Status::RESTARTING | Status::EXITED | Status::DEAD => listed_code(listed).or(end.exit_code),
+            Status::RESTARTING | Status::EXITED | Status::STOPPED | Status::DEAD => {
+                listed_code(listed).or(end.exit_code)
+            }
             Status::CREATED
             | Status::RUNNING
             | Status::STOPPING

@@ -150,7 +150,7 @@ async fn stop(docker: &Docker, id: &str, seconds: i64) -> Result<(), bollard::er
     let wait = Duration::from_secs(seconds.unsigned_abs()) + SPARE;
     // The engine takes the signal from the container.
     let options = StopContainerOptionsBuilder::default().t(seconds.try_into().unwrap_or(i32::MAX)).build();
-    docker.clone().with_timeout(wait).stop_container(id, Some(options)).await
+    docker.clone().with_timeout(wait).stop_container(id, Some(options)).await.map(drop)
 }
 
 #[cfg(test)]

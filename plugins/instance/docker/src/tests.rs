@@ -15,7 +15,10 @@ const IMAGE: &str = "infrakit-test:busybox";
 async fn containers(namespace: &str) -> Bench {
     let docker = Docker::connect_with_defaults().expect("a Docker engine; see deploy/test");
     let docker = docker.negotiate_version().await.expect("the engine answers");
-    docker.inspect_image(IMAGE).await.expect("the test image; deploy/test makes it");
+    docker
+        .inspect_image(IMAGE, None::<bollard::query_parameters::InspectImageOptions>)
+        .await
+        .expect("the test image; deploy/test makes it");
     let namespace = Tags::from([("infrakit.test".to_owned(), format!("{namespace}-{}", std::process::id()))]);
     let config = Config { namespace, ..Config::default() };
     Bench { docker, containers: Containers::new(&config), config }

@@ -209,7 +209,7 @@ async fn a_plugin_that_depends_on_others_promises_at_each_handshake_what_they_al
         let leader = Call { epoch: Some(epoch.clone()), ..Call::default() };
         let hello = client.hello_as(&leader).await.expect("a hello");
         assert_eq!(hello.class(), class);
-        assert_eq!(hello.lists_within(), Some(lag).filter(|_| class == PluginClass::A));
+        assert_eq!(hello.lists_within(), (class == PluginClass::A).then_some(lag));
         assert_eq!((hello.serves(START, "x"), hello.serves(RESTART, "x")), (starts, false));
         assert_eq!(fickle.0.lock().expect("a lock").1, Some(epoch), "the others hear who leads");
     }

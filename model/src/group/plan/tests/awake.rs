@@ -88,7 +88,7 @@ fn turn(story: &mut Story, chance: Chance<'_>) -> [bool; 2] {
     observed.in_flight = group.intents.keys().copied().filter(|_| chance(8) > 0).collect();
 
     let plan = story.plan();
-    let seen = Some((&story.observed, &plan)).filter(|_| chance(8) > 0);
+    let seen = (chance(8) > 0).then_some((&story.observed, &plan));
     let mut by_state = checked(|| status(&web(), &group, seen, story.now)).by_state;
     let size = 1 + chance(5) as usize;
     let pages = std::iter::successors(Some(slots(&group, seen, None, size)), |page| {

@@ -1,6 +1,6 @@
 //! Which machine is renewed when. A trial in `cluster-tests/machines` runs the pod.
 
-use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::api_server::FakeApi;
 use super::*;

@@ -77,7 +77,7 @@ async fn a_supplied_authority_is_kept_and_signs_short_lived_kubeconfigs() {
     );
     let (_, until) =
         validity(decoded(&config["users"][0]["user"]["client-certificate-data"]).contents()).unwrap();
-    assert!(until <= jiff::Timestamp::now() + std::time::Duration::from_secs(600));
+    assert!(until <= k8s_openapi::jiff::Timestamp::now() + std::time::Duration::from_secs(600));
     assert_eq!(config["contexts"].as_array().unwrap().len(), 4);
     assert!(issue("kubeconfig", u64::MAX).await.is_err() && issue("kubeconfig", 0).await.is_err());
     assert_eq!(issue("other", 600).await, Ok(None));

@@ -34,7 +34,7 @@ pub(super) fn name(base: &str, orchestrator: &str) -> String {
 /// The engine's build cache makes a repeated call quick.
 pub(super) async fn build(host: &Host, base: &str, orchestrator: &str) -> Result<(), Error> {
     let until = Instant::now() + BUILD_TIMEOUT;
-    match host.docker.inspect_image(base).await {
+    match host.docker.inspect_image(base, None::<bollard::query_parameters::InspectImageOptions>).await {
         Err(error) if engine::status(&error) == Some(404) => {
             host.pulls.ensure(&host.docker, base, until).await?
         }

@@ -292,7 +292,7 @@ mod tests {
             let whole = InstanceState {
                 status,
                 ended: status == RunStatus::Failed,
-                exit_code: Some(-1).filter(|_| status == RunStatus::Failed),
+                exit_code: (status == RunStatus::Failed).then_some(-1),
                 since: Some(Timestamp(1_714_557_601_250)),
                 message: "why".into(),
             };

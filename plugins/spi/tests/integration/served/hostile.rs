@@ -142,7 +142,7 @@ impl Target {
                 let mut stream = self.place.connect().await;
                 let end = (whole.len() as f64 * part) as usize;
                 stream.write_all(&whole.as_bytes()[..end]).await.expect("it listens");
-                (None, Some(stream).filter(|_| matches!(sent, Held(_))))
+                (None, matches!(sent, Held(_)).then_some(stream))
             }
             Deaf => {
                 let mut stream = self.place.connect().await;
