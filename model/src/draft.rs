@@ -202,7 +202,7 @@ pub fn is_json_schema(bytes: &[u8]) -> bool {
     if !["$schema", "$defs", "object"].iter().any(|word| text.contains(word)) {
         return false;
     }
-    let source = Source { text: &text, limits: Limits::FILE }.with_known_keys();
+    let source = Source::new(&text, Limits::FILE).with_known_keys();
     let Ok(Some(tree)) = source.document(Yaml::Unsaid) else { return false };
     let Value::Mapping(entries) = &tree.root.value else { return false };
     let get = |name: &str| entries.iter().find(|(key, _)| key.name == name).map(|(_, node)| &node.value);
@@ -241,7 +241,7 @@ fn diagnosed<T>(
 ) -> Result<(T, Vec<Problem>), Vec<Problem>> {
     let attempt = |text: &str, limits| {
         let mut notes = notes::Notes::default();
-        let value = decode(Source { text, limits }, &mut notes).map_err(Refusal::Syntax)?;
+        let value = decode(Source::new(text, limits), &mut notes).map_err(Refusal::Syntax)?;
         if notes.problems.is_empty() {
             return Ok((value, notes.warnings));
         }
@@ -275,9 +275,15 @@ fn text_of(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, Problem> {
 struct Source<'a> {
     text: &'a str,
     limits: Limits,
+    /// In a Kubernetes manifest, a key keeps its characters, and takes precedence over a merge wherever that stands.
+    is_manifest: bool,
 }
 
-impl Source<'_> {
+impl<'a> Source<'a> {
+    fn new(text: &'a str, limits: Limits) -> Self {
+        Self { text, limits, is_manifest: false }
+    }
+
     /// For documents whose top-level keys come from a short list: one with very many keys is refused before it is read in full.
     fn with_known_keys(self) -> Self {
         Self { limits: Limits { top_level_keys: Limits::KNOWN_KEYS, ..self.limits }, ..self }
@@ -291,7 +297,7 @@ impl Source<'_> {
         visit: &mut dyn FnMut(Tree) -> ControlFlow<()>,
     ) -> Result<(), Problem> {
         if !json::looks_like_json(self.text) {
-            return yaml::parse(self.text, yaml, self.limits, visit).map(drop);
+            return yaml::parse(self, yaml, visit).map(drop);
         }
         let problem = match json::parse(self.text) {
             Ok(tree) => {
@@ -302,7 +308,7 @@ impl Source<'_> {
         };
         // A YAML flow mapping may begin with a brace too, and comments and last commas are YAML. When neither parser
         // takes it, or it has numbers or words that JSON has not, the author most likely meant JSON.
-        match yaml::parse(self.text, yaml, self.limits, visit) {
+        match yaml::parse(self, yaml, visit) {
             Ok(false) => Ok(()),
             Ok(true) | Err(_) => Err(problem),
         }

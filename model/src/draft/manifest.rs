@@ -50,7 +50,7 @@ fn objects_in(source: Source<'_>, notes: &mut Notes) -> Result<Vec<Json>, Proble
         }
         return Ok(collector.objects);
     }
-    source.each_document(Yaml::Unsaid, &mut |tree| {
+    Source { is_manifest: true, ..source }.each_document(Yaml::Unsaid, &mut |tree| {
         let root = &tree.root;
         match serde_json::from_str(&tree.json(root)) {
             Ok(document) => collector.add(document, "", &|path| spot::find(root, root.place, path)),
@@ -149,7 +149,7 @@ pub(super) fn with_plain_manifests(text: &str) -> Cow<'_, str> {
     }
     let mut finder = ManifestFinder::default();
     // The caller has parsed this text already.
-    let _ = Source { text, limits: Limits::FILE }.each_document(Yaml::Unsaid, &mut |tree| {
+    let _ = Source::new(text, Limits::FILE).each_document(Yaml::Unsaid, &mut |tree| {
         finder.visit(&tree.root, false);
         ControlFlow::Continue(())
     });
@@ -214,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn scalars_and_keys_have_the_meaning_that_kubectl_gives_them() {
-        let written = "{a: 0644, b: yes, c: 1e3, d: 2001-01-01, e: =, f: 1.10, g: '1.10', h: 1:30, on: 1, 53: x, i: 1, i: 2}";
+    fn values_have_the_meaning_that_kubectl_gives_them_and_keys_stay_text() {
+        let written = "{a: 0644, b: yes, c: 1e3, d: 2001-01-01, e: =, f: 1.10, g: '1.10', h: 1:30, on: 1, 53: x, i: 1, i: 2, <<: {i: 3}}";
         let expected = json!({
-            "a": 420, "b": true, "c": 1000, "d": "2001-01-01", "e": "=", "f": 1.1, "g": "1.10", "h": "1:30", "true": 1, "53": "x", "i": 2,
+            "a": 420, "b": true, "c": 1000, "d": "2001-01-01", "e": "=", "f": 1.1, "g": "1.10", "h": "1:30", "on": 1, "53": "x", "i": 2,
         });
         assert_eq!(objects(&format!("{MAP}spec: {written}"))[0]["spec"], expected);
     }

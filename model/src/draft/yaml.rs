@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
+use super::Source;
 use super::scalar::{self, Readings};
 use super::tree::{Key, Node, Remark, Tree, Value};
 use super::version::Yaml;
@@ -38,15 +39,15 @@ impl Limits {
 /// Passes each document of a text to `visit`, until `visit` stops. Returns whether what was read could be meant as JSON but for
 /// numbers and literals that JSON does not have.
 pub(super) fn parse(
-    text: &str,
+    Source { text, limits, is_manifest }: Source<'_>,
     yaml: Yaml,
-    limits: Limits,
     visit: &mut dyn FnMut(Tree) -> ControlFlow<()>,
 ) -> Result<bool, Problem> {
     let mut reader = Reader {
         text,
         parser: Parser::new_from_str(text),
         limits,
+        is_manifest,
         said: yaml,
         version: yaml,
         directives: text
@@ -90,6 +91,7 @@ struct Reader<'a> {
     text: &'a str,
     parser: Parser<'a, saphyr_parser::StrInput<'a>>,
     limits: Limits,
+    is_manifest: bool,
     /// What the caller says.
     said: Yaml,
     /// What holds for this document.
@@ -137,7 +139,7 @@ impl Entries {
     }
 
     /// Adds what `<<` names: of several maps, the first that has a key.
-    fn merge(&mut self, place: Place, node: Node) -> Result<(), Problem> {
+    fn merge(&mut self, place: Place, node: Node, is_manifest: bool) -> Result<(), Problem> {
         let maps = match node.value {
             Value::Mapping(entries) => vec![entries],
             Value::Sequence(items) if items.iter().all(|it| matches!(it.value, Value::Mapping(_))) => {
@@ -160,6 +162,9 @@ impl Entries {
         for (key, node) in maps.into_iter().flatten() {
             let name = key.taken();
             if self.written.contains(name) {
+                if is_manifest {
+                    continue;
+                }
                 // InfraKit's reader took the later one, every other reader the one that is written out.
                 let what = format!(
                     "`{name}` is set before a `<<` merge that also sets it, and YAML parsers disagree on which value wins"
@@ -340,7 +345,7 @@ impl<'a> Reader<'a> {
             let node = self.node(event, span, depth + 1)?;
             match key {
                 Some(key) => entries.push(key, node),
-                None => entries.merge(place, node)?,
+                None => entries.merge(place, node, self.is_manifest)?,
             }
             if depth == 0 && entries.list.len() > self.limits.top_level_keys {
                 let what =
@@ -360,6 +365,7 @@ impl<'a> Reader<'a> {
         let (name, older) =
             scalar::key(text, style, tag).map_err(|what| problem(place, what, "quote the key"))?;
         Ok(match self.version {
+            _ if self.is_manifest => Key { place, name, older: None },
             Yaml::Unsaid => Key { place, name, older },
             Yaml::V1_1 => Key { place, name: older.unwrap_or(name), older: None },
             Yaml::V1_2 => Key { place, name, older: None },
