@@ -1,6 +1,8 @@
 //! Shows the packed manifests in specs as the objects that they contain.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
 
 use api::fields::{Lists, differences};
 use kit::packed_manifest;
@@ -25,6 +27,18 @@ pub(crate) fn replace_packed(value: &mut Value, shown: fn(Vec<Value>) -> Value) 
             }
         }
     }
+}
+
+/// The objects for a diff. In place of each value of a Secret stands a digest that is valid only within this process, so that a
+/// change shows, but nobody can test guesses against the output.
+pub(crate) fn without_secret_values(mut objects: Vec<Value>) -> Value {
+    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    let secrets = objects.iter_mut().filter(|it| it["kind"] == "Secret").filter_map(Value::as_object_mut);
+    let maps = secrets.flatten().filter(|(field, _)| ["data", "stringData"].contains(&field.as_str()));
+    for value in maps.filter_map(|(_, it)| it.as_object_mut()).flat_map(|it| it.values_mut()) {
+        *value = format!("(hidden {:016x})", KEY.hash_one(value.to_string())).into();
+    }
+    objects.into()
 }
 
 /// A JSON text with the names of the objects in place of each packed manifest.
@@ -97,6 +111,20 @@ mod tests {
     fn packed(objects: &[(&str, &str, u32)]) -> String {
         let object = |(kind, name, value): &(&str, &str, u32)| json!({"kind": kind, "metadata": {"name": name}, "a": value});
         json!(packed_manifest::pack(objects.iter().map(object).collect()).unwrap()).to_string()
+    }
+
+    #[test]
+    fn a_diff_shows_that_a_secret_has_changed_but_not_its_values() {
+        let shown = |kind: &str, value: &str| {
+            without_secret_values(vec![
+                json!({"kind": kind, "data": {"a": value}, "stringData": {"b": value}}),
+            ])
+            .to_string()
+        };
+        assert!(!shown("Secret", "hunter2").contains("hunter2"));
+        assert_eq!(shown("Secret", "hunter2"), shown("Secret", "hunter2"));
+        assert_ne!(shown("Secret", "hunter2"), shown("Secret", "hunter3"));
+        assert!(shown("ConfigMap", "hunter2").contains("hunter2"));
     }
 
     #[test]

@@ -67,6 +67,11 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, ReadError> {
     Ok(files)
 }
 
+fn has_secret_values(object: &Value) -> bool {
+    let has_entries = |field: &str| object[field].as_object().is_some_and(|it| !it.is_empty());
+    object["kind"] == "Secret" && (has_entries("data") || has_entries("stringData"))
+}
+
 fn read_packed(path: &Path) -> Result<String, ReadError> {
     let too_large = || ReadError::TooLarge(path.to_owned());
     let mut objects = Vec::new();
@@ -76,7 +81,13 @@ fn read_packed(path: &Path) -> Result<String, ReadError> {
             spi::read_limited(&file, remaining).map_err(|it| ReadError::Unreadable(file.clone(), it))?;
         remaining = remaining.checked_sub(bytes.len()).ok_or_else(too_large)?;
         let name = file.display().to_string();
-        objects.extend(manifest::read(&name, &bytes).map_err(ReadError::Invalid)?);
+        let own = manifest::read(&name, &bytes).map_err(ReadError::Invalid)?;
+        if own.iter().any(has_secret_values) {
+            report::warn(&format!(
+                "{name}: every viewer of the cluster can read its Secrets; move them into the cluster's file, with `secret://` values"
+            ));
+        }
+        objects.extend(own);
         if model::draft::decode_text_lossy(&bytes).contains("secret://") {
             report::warn(&format!(
                 "{name}: `secret://` is not replaced in a local manifest; to use a secret, put that object into the cluster's file"

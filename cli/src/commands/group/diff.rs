@@ -11,7 +11,7 @@ use model::{ObjectKey, Revision};
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use crate::commands::changes::manifests::replace_packed;
+use crate::commands::changes::manifests::{replace_packed, without_secret_values};
 use crate::commands::changes::{Declared, Named, group_name, history, is_object, key, summaries};
 use crate::commands::client;
 use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
@@ -66,7 +66,7 @@ pub(crate) async fn run(mut args: DiffArgs, global: &Global) -> Result<u8, Failu
         _ => with_files(&args, global).await?,
     };
     for spec in pairs.iter_mut().flat_map(|it| [&mut it.before.1, &mut it.after.1]) {
-        replace_packed(spec, Value::from);
+        replace_packed(spec, without_secret_values);
     }
     let items: Vec<Value> = pairs.iter().map(Pair::as_json).collect();
     if !output::object(global.output, "Diff", json!({ "items": items }))? {
