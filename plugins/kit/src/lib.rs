@@ -31,3 +31,14 @@ pub fn main(kind: &spi::Kind) -> ExitCode {
     logging::start();
     spi::run(kind)
 }
+
+/// The value of a plugin's option that is on or off. An option that is not set is off.
+pub fn switch(key: &str, value: Option<&str>) -> Result<bool, String> {
+    match value {
+        None | Some("0") => Ok(false),
+        Some("1") => Ok(true),
+        Some(word) => {
+            model::draft::truth(word).ok_or_else(|| format!("{key}: `{word}` is not true or false"))
+        }
+    }
+}

@@ -61,11 +61,9 @@ pub fn configure(options: &BTreeMap<String, String>) -> Result<Config, String> {
         let span = Millis::parse_go(span).map_err(|why| format!("drain: {why}"))?;
         config.drain = Duration::from_millis(span.0);
     }
-    for (key, flag) in [("rotate", &mut config.rotate), ("initialize", &mut config.initialize)] {
-        if let Some(value) = options.get(key) {
-            *flag = value.parse().map_err(|_| format!("{key}: `{value}` is not true or false"))?;
-        }
-    }
+    let switch = |key: &str| kit::switch(key, options.get(key).map(String::as_str));
+    config.rotate = switch("rotate")?;
+    config.initialize = switch("initialize")?;
     Ok(config)
 }
 
@@ -80,7 +78,7 @@ mod tests {
     #[test]
     fn options_are_read_or_refused_by_name() {
         assert_eq!(of(&[]), Ok(Config::default()));
-        let made = of(&[("host", "tcp://a"), ("certificates", "/c"), ("drain", "2m"), ("rotate", "true")]);
+        let made = of(&[("host", "tcp://a"), ("certificates", "/c"), ("drain", "2m"), ("rotate", "Yes")]);
         let made = made.expect("they are right");
         assert_eq!((made.drain, made.rotate), (Duration::from_secs(120), true));
         assert!(matches!(&made.engine, Address::Tcp(at, Some(tls)) if at == "a:2376"

@@ -114,14 +114,11 @@ pub const KIND: Kind = Kind {
 
 fn make(setup: &Setup) -> Result<Plugin, String> {
     let config = configure(&setup.options)?;
-    match setup.options.get("nodes").map(String::as_str) {
-        None | Some("false") => Ok(plugin(config)),
-        Some("true") => {
-            let nodes = Arc::new(node_list::NodeList(docker::Remote::at(&config.engine)?));
-            Ok(plugin(config).with_instances("node", nodes))
-        }
-        Some(other) => Err(format!("nodes: `{other}` is neither true nor false")),
+    if !kit::switch("nodes", setup.options.get("nodes").map(String::as_str))? {
+        return Ok(plugin(config));
     }
+    let nodes = Arc::new(node_list::NodeList(docker::Remote::at(&config.engine)?));
+    Ok(plugin(config).with_instances("node", nodes))
 }
 
 /// The plugin. The engine need not be there yet.

@@ -122,11 +122,9 @@ impl Cloud {
     }
 
     pub(crate) fn tls(&self) -> Tls {
-        let is = |key, values: [&str; 2]| {
-            self.get(key).is_some_and(|it| values.iter().any(|value| it.eq_ignore_ascii_case(value)))
-        };
+        let is = |key, wanted| self.get(key).is_some_and(|it| kit::switch(key, Some(it)) == Ok(wanted));
         let path = |key| self.get(key).map(kit::pem::file);
-        let insecure = is("insecure", ["true", "1"]) || is("verify", ["false", "0"]);
+        let insecure = is("insecure", true) || is("verify", false);
         Tls {
             ca_file: path("cacert"),
             insecure,

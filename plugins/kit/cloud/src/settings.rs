@@ -155,13 +155,7 @@ impl Settings {
 
     /// Like [`client`](Self::client), with another configuration.
     pub fn client_with(&self, config: impl FnOnce(Tls) -> Config) -> Result<http::Client, NotMade> {
-        let insecure = match self.get("insecure").as_deref() {
-            None | Some("false" | "0") => false,
-            Some("true" | "1") => true,
-            Some(other) => {
-                return Err(NotMade::Options(format!("insecure: `{other}` is not valid; use true or false")));
-            }
-        };
+        let insecure = kit::switch("insecure", self.get("insecure").as_deref()).map_err(NotMade::Options)?;
         let tls = Tls { ca_file: self.get("ca-file").map(kit::pem::file), insecure, identity: None };
         http::Client::new(&config(tls)).map_err(|it| NotMade::Options(format!("ca-file: {it}")))
     }
