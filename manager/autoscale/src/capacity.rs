@@ -85,7 +85,8 @@ impl Pass<'_> {
             self.counted[at] = self.counted[at].saturating_sub(failed);
             let resize = &mut self.resizes[at];
             let above_min = resize.to.saturating_sub(group.limits.nearest(0));
-            resize.remove = group.failed().take(above_min as usize).map(|it| it.instance.clone()).collect();
+            let removable = group.failed().filter(|it| !it.stays);
+            resize.remove = removable.take(above_min as usize).map(|it| it.instance.clone()).collect();
             resize.to -= resize.remove.len() as u32;
             if !resize.remove.is_empty() {
                 let count = members(resize.remove.len() as u32);

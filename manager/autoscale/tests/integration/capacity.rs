@@ -73,6 +73,14 @@ fn failed_members_at_the_minimum_stay_but_are_no_capacity() {
 }
 
 #[test]
+fn failed_members_that_healing_must_not_replace_stay_but_are_no_capacity() {
+    let mut fleet = with_failed_members(2);
+    fleet.groups[0].members[..3].iter_mut().for_each(|it| it.stays = true);
+    fleet.run(2000);
+    assert_eq!(fleet.sizes(), [4, 3]);
+}
+
+#[test]
 fn failed_members_stay_without_an_alternative_and_delay_no_resize() {
     let mut fleet = with_failed_members(1);
     fleet.run(1000);

@@ -89,7 +89,11 @@ pub(super) fn describe(
             },
             since: it.since,
             slot: if let Some(Slot::Ordinal(number)) = slot { *number } else { 0 },
-            stays: is_bound(it) || is_paired && !has_failed,
+            stays: if has_failed {
+                !group.spec.healing.replaces(&group.spec.allocation)
+            } else {
+                is_bound(it) || is_paired
+            },
             is_current: it.template == group.target,
             node: nodes.get(it.instance.id.as_str()).map(|it| it.name.clone()),
             is_new: merged.is_none_or(|seen| !seen.ready.contains(&it.instance)),
