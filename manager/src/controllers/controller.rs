@@ -127,7 +127,7 @@ impl<W: World> Proposal<'_, W> {
         is_complete: bool,
         preview: &mut Preview,
     ) {
-        if let Err(why) = owned::check_limits(&group, None) {
+        if let Err(why) = self.before.check_owned_limits(&group) {
             return preview.problems.push(format!("{name}: {why}"));
         }
         if self.world.is_none() {

@@ -7,15 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::ssh_keys::{AuthorizedKey, PublicKey};
+use crate::ssh_keys::{AuthorizedKey, KeyError};
 
 /// The user that `BootService.AuthorizedKeys` creates.
 pub const ADMIN_USER: &str = "infrakit-admin";
-
-/// The type and the key in a line of a `.pub` file, without the comment. The result is safe within a shell's single quotes.
-pub fn public_key(line: &str) -> Option<String> {
-    PublicKey::parse(line).ok().map(|it| it.to_string())
-}
 
 /// Makes new machines fetch their boot script from the managers over TLS, and report each step. Their user data then contains no
 /// lasting secret. The machines must be able to reach a manager's address.
@@ -99,8 +94,11 @@ impl BootService {
             .map_err(|it| Error::in_properties(model::boot::PROPERTY, it))?;
         check_names("Environment", &read.environment, "_")?;
         for (at, line) in read.authorized_keys.iter().enumerate() {
-            AuthorizedKey::parse(line)
-                .map_err(|it| Error::invalid(format!("BootService.AuthorizedKeys[{at}] {it}")))?;
+            match AuthorizedKey::parse(line) {
+                // A stored spec may have a certificate, which sshd ignores.
+                Ok(_) | Err(KeyError::Certificate) => {}
+                Err(why) => return Err(Error::invalid(format!("BootService.AuthorizedKeys[{at}] {why}"))),
+            }
         }
         if let Some(manager) = &read.manager {
             check_names("Manager.Environment", &manager.environment, "_")?;

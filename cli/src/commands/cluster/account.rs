@@ -137,7 +137,8 @@ where
         let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
             || error.message.contains(spi::STILL_RUNNING);
         failures += u32::from(!is_slow && !has_answered);
-        if error.class == Class::InvalidSpec || failures == 3 || began.elapsed() > LISTING_TIMEOUT {
+        let is_final = error.class == Class::InvalidSpec || error.message.contains(spi::credential::REFUSED);
+        if is_final || failures == 3 || began.elapsed() > LISTING_TIMEOUT {
             let failure = Failure::new(format!("cannot list {what}"));
             return Err(failure.cause(without_flag_advice(&error.message)).remedy(remedy));
         }

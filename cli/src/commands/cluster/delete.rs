@@ -141,6 +141,13 @@ async fn delete(
     }
     if !exists {
         account_line.lines().for_each(report::note);
+        // The credentials may be those of another account.
+        if record.phase == Phase::Running {
+            let effect = format!(
+                "This account has nothing of cluster `{name}`, so this only removes your login to it"
+            );
+            confirm(args.yes, &effect, name).await?;
+        }
     }
     // No listing has a member that the managers abandoned while its host was unreachable.
     if file.blueprint.features().hosts {

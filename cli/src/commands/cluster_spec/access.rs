@@ -1,5 +1,6 @@
 //! The keys in `Access.SSHKey`, and the logins that use them.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use spi::ssh_keys::{AuthorizedKey, PublicKey, is_key_text};
@@ -13,20 +14,17 @@ use crate::report::Failure;
 const MAX_KEY_BYTES: usize = 8 << 10;
 
 impl ClusterFile {
-    /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions.
+    /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions. They are sorted, so that another
+    /// order replaces no machine.
     pub(crate) fn authorized_keys(&self) -> Result<String, Failure> {
         let entries = &self.cluster.access.ssh_keys;
-        let mut lines = Vec::new();
+        let mut lines = BTreeSet::new();
         for (at, entry) in entries.iter().enumerate() {
             let field =
                 if entries.len() > 1 { format!("Access.SSHKey[{at}]") } else { "Access.SSHKey".to_owned() };
-            for line in self.read_entry(&field, entry)?.iter().map(ToString::to_string) {
-                if !lines.contains(&line) {
-                    lines.push(line);
-                }
-            }
+            lines.extend(self.read_entry(&field, entry)?.iter().map(ToString::to_string));
         }
-        let text = lines.join("\n");
+        let text = Vec::from_iter(lines).join("\n");
         if text.len() > MAX_KEY_BYTES {
             let what = format!(
                 "Access.SSHKey: the keys have {} bytes, and a machine's user data has room for {MAX_KEY_BYTES}",

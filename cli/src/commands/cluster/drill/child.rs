@@ -29,6 +29,8 @@ pub(super) async fn infrakit(file: &ClusterFile, arguments: &[&str]) -> Result<(
         .args(arguments)
         .arg(&file.path)
         .env_remove("INFRAKIT_HOST")
+        // The user may switch the provider's active context during a drill.
+        .envs(file.blueprint.saved_login().iter().flat_map(|it| &it.variables))
         .env("KUBECONFIG", Path::new(&file.path).with_file_name("kubeconfig"))
         .process_group(0)
         .stdin(Stdio::null())
