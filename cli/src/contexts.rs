@@ -225,7 +225,7 @@ fn write(path: &Path, context: &Context) -> Result<(), Failure> {
 }
 
 /// Writes a file that only this user can read, in a directory that is created.
-pub(crate) fn write_privately(path: &Path, text: &str) -> Result<(), Failure> {
+pub(crate) fn write_privately(path: &Path, text: impl AsRef<[u8]>) -> Result<(), Failure> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
     created.and_then(|()| spi::write_atomically(path, text, 0o600)).map_err(|error| failed(path, &error))

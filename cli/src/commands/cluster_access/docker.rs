@@ -15,6 +15,7 @@ use crate::contexts::write_privately;
 use crate::report::{self, Failure};
 
 const HOST_FILE: &str = "ssh_host";
+const SSH_CONFIG: &str = ".ssh/config";
 
 /// Clusters in different configuration directories can have the same name.
 fn alias(cluster: &str) -> String {
@@ -48,6 +49,12 @@ fn include_line(cluster: &str) -> Result<String, Failure> {
 
 /// Fails if [`add`] could not create the context.
 pub(crate) fn check() -> Result<(), Failure> {
+    // A configuration manager may own that file, so this is no error.
+    if let Err(error) = home::check_writable(&home::in_home(SSH_CONFIG)?) {
+        report::warn(&format!(
+            "cannot write ~/{SSH_CONFIG}: {error}; the Docker context will need a line there, which this command prints at the end"
+        ));
+    }
     let store = docker_directory()?.join("contexts/meta");
     home::check_writable(&store).map_err(|error| {
         Failure::new(format!("cannot add a Docker context to {}", store.display()))
@@ -94,11 +101,8 @@ pub(crate) fn add(cluster: &str) -> Result<String, Failure> {
         quoted(&directory.join(HOST_FILE))?
     );
     write_privately(&directory.join("ssh_config"), &text)?;
-    let (path, line) = (home::in_home(".ssh/config")?, include_line(cluster)?);
-    let included = home::read(&path).and_then(|old| {
-        if old.contains(&line) { Ok(()) } else { home::replace(&path, &format!("{line}{old}")) }
-    });
-    if let Err(failure) = included {
+    let line = include_line(cluster)?;
+    if let Err(failure) = set_line(&home::in_home(SSH_CONFIG)?, &line, true) {
         report::warn(&format!(
             "{}; the Docker context needs this as its first line: {}",
             failure.what,
@@ -130,7 +134,35 @@ pub(crate) fn remove(cluster: &str) -> Result<(), Failure> {
         }
         home::remove_directory(&directory)?;
     }
-    let (path, line) = (home::in_home(".ssh/config")?, include_line(cluster)?);
-    let text = home::read(&path)?;
-    if text.contains(&line) { home::replace(&path, &text.replace(&line, "")) } else { Ok(()) }
+    set_line(&home::in_home(SSH_CONFIG)?, &include_line(cluster)?, false)
+}
+
+/// Puts a line at the top of a file, or removes it. ssh reads bytes, so the other lines may be in any encoding.
+fn set_line(path: &Path, line: &str, is_wanted: bool) -> Result<(), Failure> {
+    let old = home::read_bytes(path)?;
+    let mut lines = Vec::from_iter(old.split_inclusive(|it| *it == b'\n'));
+    let is_ours = |it: &&[u8]| it.trim_ascii() == line.trim().as_bytes();
+    match (lines.iter().any(is_ours), is_wanted) {
+        (false, true) => lines.insert(0, line.as_bytes()),
+        (true, false) => lines.retain(|it| !is_ours(it)),
+        _ => return Ok(()),
+    }
+    home::replace(path, lines.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_ssh_configuration_in_another_encoding_keeps_its_bytes() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("config");
+        let original = b"# Ren\xe9\r\nHost a\r\n";
+        std::fs::write(&path, original).unwrap();
+        for _ in 0..2 {
+            super::set_line(&path, "Include x\n", true).unwrap();
+            assert_eq!(std::fs::read(&path).unwrap(), [&b"Include x\n"[..], original].concat());
+        }
+        super::set_line(&path, "Include x\n", false).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), original);
+    }
 }

@@ -99,11 +99,16 @@ pub(crate) fn remove_directory(path: &Path) -> Result<(), Failure> {
 }
 
 /// A missing file counts as empty.
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        other => other.map_err(cannot_use(path)),
+    }
+}
+
+/// A missing file counts as empty.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        other => other.map_err(cannot_use(path))?,
-    };
+    let bytes = read_bytes(path)?;
     let text = model::draft::decode_text(&bytes)
         .map_err(|it| cannot_use(path)(io::Error::other(it.what)).remedy(it.remedy))?;
     Ok(text.into_owned())
@@ -124,7 +129,8 @@ pub(super) fn check_writable(path: &Path) -> io::Result<()> {
 }
 
 /// Changes a file of another program, and keeps its mode, its owner and the links to it.
-pub(super) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+pub(super) fn replace(path: &Path, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+    let text = text.as_ref();
     let target = link_target(path);
     let Ok(old) = target.metadata() else { return write_privately(&target, text) };
     let is_only_ours = old.nlink() == 1 && old.uid() == rustix::process::geteuid().as_raw();
@@ -139,13 +145,13 @@ pub(super) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
 
 /// Unlike after a truncation, the file is a whole old or new text between the steps, even if the disk is full. Its formats all
 /// allow empty lines at the end.
-fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     let old_length = file.metadata()?.len();
-    let padding = |length: u64| "\n".repeat(length as usize);
+    let padding = |length: u64| b"\n".repeat(length as usize);
     let new_length = text.len() as u64;
-    file.write_all_at(padding(new_length.saturating_sub(old_length)).as_bytes(), old_length)?;
-    file.write_all_at((text.to_owned() + &padding(old_length.saturating_sub(new_length))).as_bytes(), 0)?;
+    file.write_all_at(&padding(new_length.saturating_sub(old_length)), old_length)?;
+    file.write_all_at(&[text, &padding(old_length.saturating_sub(new_length))].concat(), 0)?;
     file.set_len(new_length)?;
     file.sync_all()
 }
