@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::proto as pb;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, WeakProgressBar};
 use kit::escape;
+use parking_lot::Mutex;
 
 /// In a log, a cause is told when it is new, and then at most this often.
 const AT_MOST_EVERY: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ fn bar(template: &str) -> Option<ProgressBar> {
             bar.set_style(style);
         }
         keep_redrawing(&bar);
-        *LATEST_BAR.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
+        *LATEST_BAR.lock() = Some(bar.downgrade());
         bar
     })
 }
@@ -38,7 +38,7 @@ pub(crate) struct Pause(Option<ProgressBar>);
 
 impl Pause {
     pub(crate) fn new() -> Self {
-        let latest = LATEST_BAR.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = LATEST_BAR.lock();
         Self(latest.as_ref().and_then(WeakProgressBar::upgrade).inspect(ProgressBar::disable_steady_tick))
     }
 }

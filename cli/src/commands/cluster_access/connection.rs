@@ -8,9 +8,10 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -22,6 +23,8 @@ pub(super) const NO_CONNECTION: i32 = 255;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 static POOL: Mutex<Option<Pool>> = Mutex::new(None);
+/// Held during a login that may prompt, because a security key answers one request at a time.
+static TERMINAL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 struct Pool {
     /// By the servers and accounts that they lead to.
@@ -50,7 +53,7 @@ fn cannot_store(error: io::Error) -> Failure {
 
 /// Ends all masters, and removes their sockets.
 pub(crate) fn close_all() {
-    *POOL.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    *POOL.lock() = None;
 }
 
 impl Pool {
@@ -68,7 +71,7 @@ impl Pool {
 impl Connection {
     /// The connection that all callers with this `destination` share. It is not opened yet.
     pub(super) fn to(destination: String) -> Result<Arc<Self>, Failure> {
-        let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = POOL.lock();
         let pool = match &mut *pool {
             Some(pool) => pool,
             none => none.insert(Pool::new().map_err(cannot_store)?),
@@ -77,6 +80,10 @@ impl Connection {
         let socket = directory.join(pool.connections.len().to_string());
         let new = || Arc::new(Self { socket, master: tokio::sync::Mutex::new(None) });
         Ok(Arc::clone(pool.connections.entry(destination).or_insert_with(new)))
+    }
+
+    pub(super) async fn is_open(&self) -> bool {
+        is_running(&mut *self.master.lock().await)
     }
 
     /// Logs in, unless the master still runs. `ssh` builds the command from options. The inner error is ssh's message.
@@ -89,7 +96,7 @@ impl Connection {
         prompts: bool,
     ) -> Result<Result<(), Vec<u8>>, Failure> {
         let mut master = self.master.lock().await;
-        if master.as_mut().is_some_and(|it| matches!(it.try_wait(), Ok(None))) {
+        if is_running(&mut master) {
             return Ok(Ok(()));
         }
         // A master that was killed has left its socket.
@@ -98,6 +105,7 @@ impl Connection {
         let _ = std::fs::remove_file(&log);
         let errors = File::options().create(true).append(true).open(&log).map_err(cannot_store)?;
         let batch_mode = if prompts { "-oBatchMode=no" } else { "-oBatchMode=yes" };
+        let _terminal = if prompts { Some(TERMINAL.lock().await) } else { None };
         let _pause = prompts.then(progress::Pause::new);
         let mut child = ssh(&["-T", "-oControlMaster=yes", batch_mode, &format!("-E{}", log.display())])
             .arg("cat")
@@ -126,6 +134,10 @@ impl Connection {
     fn log(&self) -> PathBuf {
         self.socket.with_extension("log")
     }
+}
+
+fn is_running(master: &mut Option<Child>) -> bool {
+    master.as_mut().is_some_and(|it| matches!(it.try_wait(), Ok(None)))
 }
 
 fn read(log: &Path) -> Vec<u8> {

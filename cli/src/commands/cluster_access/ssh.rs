@@ -140,9 +140,10 @@ impl Logins<'_> {
         let connection = Connection::to(destination(&login, machine))?;
         // The first value of an option counts.
         let mut text = format!("Host {ALIAS}\nControlPath {}\n", connection.socket.display());
-        if let Some(jump) = &login.jump {
-            let shared = Connection::to(destination(jump, through.unwrap_or(machine)))?;
-            text += &format!("Host {ALIAS}-jump\nControlPath {}\n", shared.socket.display());
+        let to_jump_host = |it: &SshLogin| Connection::to(destination(it, through.unwrap_or(machine)));
+        let jump = login.jump.as_deref().map(to_jump_host).transpose()?;
+        if let Some(jump) = &jump {
+            text += &format!("Host {ALIAS}-jump\nControlPath {}\n", jump.socket.display());
         }
         text += &self.config(ALIAS, machine, through)?;
         text += USER_CONFIG;
@@ -150,7 +151,7 @@ impl Logins<'_> {
         let mut config = NamedTempFile::new_in(std::env::temp_dir()).map_err(cannot_use(&directory))?;
         config.write_all(text.as_bytes()).map_err(cannot_use(&directory))?;
         let prompts = self.has_security_key && std::io::stderr().is_terminal();
-        Ok(Remote { login, config, connection, prompts })
+        Ok(Remote { login, config, connection, jump, prompts })
     }
 
     /// The first of these machines that accepts a login.
@@ -181,6 +182,8 @@ pub(crate) struct Remote {
     pub(crate) login: SshLogin,
     config: NamedTempFile,
     connection: Arc<Connection>,
+    /// The connection to the jump host, which the machines behind that host share.
+    jump: Option<Arc<Connection>>,
     /// Whether ssh may use the terminal to log in.
     prompts: bool,
 }
@@ -188,8 +191,12 @@ pub(crate) struct Remote {
 impl Remote {
     /// Further arguments are the remote command. It uses the shared connection if an earlier command has opened that.
     pub(crate) fn ssh(&self, options: &[&str]) -> Command {
+        self.ssh_to(ALIAS, options)
+    }
+
+    fn ssh_to(&self, alias: &str, options: &[&str]) -> Command {
         let mut command = Command::new("ssh");
-        command.arg("-F").arg(self.config.path()).args(options).args(["--", ALIAS]).kill_on_drop(true);
+        command.arg("-F").arg(self.config.path()).args(options).args(["--", alias]).kill_on_drop(true);
         command
     }
 
@@ -262,6 +269,13 @@ impl Remote {
     }
 
     async fn output(&self, command: &str, mut input: Input<'_>) -> Result<Output, Failure> {
+        if let Some(jump) = &self.jump
+            && !self.connection.is_open().await
+        {
+            let opened =
+                jump.open(|options| self.ssh_to(&format!("{ALIAS}-jump"), options), self.prompts).await?;
+            opened.map_err(|messages| self.cannot_log_in(&messages))?;
+        }
         let opened = self.connection.open(|options| self.ssh(options), self.prompts).await?;
         opened.map_err(|messages| self.cannot_log_in(&messages))?;
         let mut child = self

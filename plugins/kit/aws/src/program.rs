@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::process::Stdio;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use aws_credential_types::Credentials;
 use kit::process::{RunError, Runner};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use spi::Error;
 use tokio::process::Command;
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// By profile. All clients of a process share the credentials, so that the user enters only one code.
 fn exported() -> MutexGuard<'static, BTreeMap<String, Credentials>> {
     static EXPORTED: Mutex<BTreeMap<String, Credentials>> = Mutex::new(BTreeMap::new());
-    EXPORTED.lock().unwrap_or_else(PoisonError::into_inner)
+    EXPORTED.lock()
 }
 
 /// If `may_prompt`, the program gets the terminal, and as long as the user needs. `obstacle` says why the program is needed.
