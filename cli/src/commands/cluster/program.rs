@@ -102,7 +102,7 @@ impl Target {
 }
 
 /// The machine code of an ELF file, and the symbol versions without which it does not start.
-fn read_elf<'a>(data: impl ReadRef<'a>) -> object::Result<(u16, Vec<String>)> {
+fn read_elf<'a>(data: impl ReadRef<'a>) -> object::Result<(elf::Machine, Vec<String>)> {
     let header = Header::parse(data)?;
     let endian = header.endian()?;
     let sections: SectionTable<'_, Header, _> = header.sections(endian, data)?;
@@ -112,7 +112,7 @@ fn read_elf<'a>(data: impl ReadRef<'a>) -> object::Result<(u16, Vec<String>)> {
         for library in libraries {
             for version in library?.1 {
                 let version = version?;
-                if version.vna_flags.get(endian) & elf::VER_FLG_WEAK == 0 {
+                if !version.vna_flags.get(endian).contains(elf::VER_FLG_WEAK) {
                     needed.push(String::from_utf8_lossy(version.name(endian, strings)?).into_owned());
                 }
             }
