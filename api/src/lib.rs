@@ -67,7 +67,7 @@ pub use credentials::{
 };
 pub use error::{Code, Error, LOG_IN, goes_on_elsewhere, is_unauthenticated};
 pub use join_token::{FIRST, Fingerprint, JoinToken, TokenFrom, token_id};
-pub use objects::{object_document, object_spec, object_spec_from, takeovers};
+pub use objects::{object_document, object_spec, object_spec_from, object_spec_with, takeovers};
 pub use plan_file::PlanFile;
 pub use services::{LARGEST_MESSAGE, Services, WITHOUT_GROUPS, managers_request};
 pub use written::written_spec;

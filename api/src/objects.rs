@@ -34,8 +34,16 @@ pub fn takeovers(all: &[objects::takeover::Takeover]) -> Vec<pb::Takeover> {
 
 /// The spec in a message, if it is valid.
 pub fn object_spec_from(spec: &pb::ObjectSpec) -> Result<ObjectSpec, Error> {
+    object_spec_with(spec, |_| None)
+}
+
+/// The same, and the properties of these plugins get the types of their schemas.
+pub fn object_spec_with(
+    spec: &pb::ObjectSpec,
+    plugins: model::draft::PluginSchemas,
+) -> Result<ObjectSpec, Error> {
     let key = objects::key(&spec.name).map_err(|why| Error::new(Code::Invalid, why))?;
-    model::draft::object_from_json(&key, &spec.properties, &spec.options).map_err(|list| {
+    model::draft::object_from_json(&key, &spec.properties, &spec.options, plugins).map_err(|list| {
         Error::new(Code::Invalid, format!("the spec of {} is not valid", spec.name))
             .cause(problem::excerpt(&Problems { file: String::new(), list }.to_string()))
     })

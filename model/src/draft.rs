@@ -132,6 +132,7 @@ pub fn object_from_json(
     key: &ObjectKey,
     properties: &str,
     options: &str,
+    plugins: PluginSchemas,
 ) -> Result<ObjectSpec, Vec<Problem>> {
     let unplaced =
         |list: Vec<Problem>| Vec::from_iter(list.into_iter().map(|it| Problem { place: None, ..it }));
@@ -143,12 +144,24 @@ pub fn object_from_json(
     }
     let mut tree = json::parse(&format!("{{{}}}", parts.join(","))).map_err(|it| unplaced(vec![it]))?;
     let mut notes = notes::Notes::default();
-    Conformer::new(&mut notes, |_| None).object(&mut tree.root, key.kind.as_str(), "");
+    Conformer::new(&mut notes, plugins).object(&mut tree.root, key.kind.as_str(), "");
     if !notes.problems.is_empty() {
         return Err(unplaced(notes.problems));
     }
     let fields = ["properties", "options"].map(|it| tree.root.get(it));
     object::decode(&tree, key.clone(), (&tree.root, ""), fields).map(|(spec, _)| spec).map_err(unplaced)
+}
+
+/// A plugin's properties, as they would be read from a file. `None` if the plugin has no schema, or if the text is no JSON.
+pub fn properties_from_json(plugin: &str, properties: &str, plugins: PluginSchemas) -> Option<String> {
+    let mut notes = notes::Notes::default();
+    let mut conformer = Conformer::new(&mut notes, plugins);
+    let schema = conformer.schema_of(plugin)?;
+    // This limits the depth.
+    serde_json::from_str::<serde_json::Value>(properties).ok()?;
+    let mut tree = json::parse(properties).ok()?;
+    conformer.properties(&mut tree.root, schema, "");
+    Some(tree.json(&tree.root))
 }
 
 /// Every document of a file as JSON, whatever is in it.

@@ -17,5 +17,6 @@ mod saved;
 mod scripts;
 mod set;
 pub(super) mod sizes;
+mod spelling;
 
 pub(super) use set::{ChangeSet, confirmations};

@@ -94,7 +94,12 @@ impl<'a> Conformer<'a> {
         self.node(node, &Shape::within(&GROUPS, &KINDS[kind]), Owner::InfraKit, path);
     }
 
-    fn schema_of(&self, plugin: &str) -> Option<&'static Json> {
+    /// The properties of a plugin with this schema.
+    pub(super) fn properties(&mut self, node: &mut Node, schema: &Json, path: &str) {
+        self.node(node, &Shape::of(schema), Owner::Plugin, path);
+    }
+
+    pub(super) fn schema_of(&self, plugin: &str) -> Option<&'static Json> {
         (self.plugins)(&PluginName::with_major(plugin).ok()?.0)
     }
 
@@ -178,14 +183,14 @@ impl<'a> Conformer<'a> {
             schema.into_iter().for_each(|it| self.node(node, &Shape::of(it), Owner::Patch, path));
         } else if shape.keyword("x-infrakit-plugin").is_some() {
             if let Some((schema, properties)) = self.schema_named_in(node).zip(node.get_mut("Properties")) {
-                self.node(properties, &Shape::of(schema), Owner::Plugin, &join(path, "Properties"));
+                self.properties(properties, schema, &join(path, "Properties"));
             }
         } else if shape.keyword("x-infrakit-choices").is_some()
             && let Value::Mapping(entries) = &mut node.value
         {
             for (key, properties) in entries {
                 let Some(schema) = self.schema_of(&key.name) else { continue };
-                self.node(properties, &Shape::of(schema), Owner::Plugin, &join(path, &key.name));
+                self.properties(properties, schema, &join(path, &key.name));
             }
         }
     }

@@ -55,22 +55,6 @@ fn confirmed_parts<'a>(state: &'a State, object: &'a ObjectState) -> impl Iterat
     object.records.keys().filter(is_confirmed).cloned()
 }
 
-/// An object that differs from the stored one only in its spelling is unchanged. Earlier releases stored specs as they were typed.
-pub(super) fn keep_stored_spelling(state: &State, objects: &mut [ObjectDeclaration]) {
-    for ObjectDeclaration { spec, .. } in objects {
-        if let Some(stored) = state.objects.get(&spec.key).filter(|it| is_respelled(&it.spec, spec)) {
-            spec.document = stored.spec.document.clone();
-        }
-    }
-}
-
-fn is_respelled(stored: &ObjectSpec, new: &ObjectSpec) -> bool {
-    // The work must not grow beyond the size of the request.
-    stored.document.as_json().len() <= 2 * new.document.as_json().len()
-        && stored.document != new.document
-        && api::object_spec_from(&api::object_spec(stored)).is_ok_and(|it| it.document == new.document)
-}
-
 /// An error travels in a header, whose size is limited.
 const MAX_LINES_IN_ERROR: usize = MAX_PROBLEMS / 10;
 
@@ -202,22 +186,5 @@ impl Service {
             return Err(Error { objections, ..error });
         }
         Ok(changes)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn the_file_of_an_object_that_an_earlier_release_stored_is_no_change() {
-        let key = model::objects::key("pool/p").unwrap();
-        let properties = json!({"Plugin": "a", "Count": 2, "Tags": {"v": 1.1}});
-        let (stored, _) = model::objects::check(key.clone(), properties.clone(), Value::Null).unwrap();
-        let read = |text: &str| model::draft::object_from_json(&key, text, "").unwrap();
-        assert!(is_respelled(&stored, &read(&properties.to_string())));
-        assert!(!is_respelled(&stored, &read(&properties.to_string().replace("1.1", "1.10"))));
     }
 }

@@ -14,7 +14,7 @@ use raft::Published;
 
 use super::imports::Importer;
 use super::set::{ChangeSet, Checked};
-use super::{documents, losses, objects, prune, renames, saved, sizes};
+use super::{documents, losses, objects, prune, renames, saved, sizes, spelling};
 use crate::budget;
 use crate::service::answers::{is_done, refused};
 use crate::service::{Service, queue};
@@ -122,7 +122,7 @@ impl Service {
         let (renames, warnings) = renames::select(&before.state, &set)?;
         let stored = with_renames(before, &renames).await?;
         let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);
-        objects::keep_stored_spelling(state, &mut set.objects);
+        spelling::conform(state, &mut set, self.about.plugin_schemas)?;
         let keys = prune::select(state, &set);
         let (mut groups, waits) = self.check_groups(state, set.commit, asks_plugins).await?;
         self.check_renames(state, &renames, &groups)?;

@@ -64,10 +64,11 @@ fn what_is_ambiguous_in_an_object_is_refused() {
 #[test]
 fn an_object_from_the_api_is_read_like_a_file() {
     let key = crate::objects::key("pool/p").unwrap();
-    let spec = object_from_json(&key, r#"{"Plugin":"a","Count":"2","Tags":{"v":1.10}}"#, "").unwrap();
+    let spec =
+        object_from_json(&key, r#"{"Plugin":"a","Count":"2","Tags":{"v":1.10}}"#, "", |_| None).unwrap();
     let expected = r#"{"options":null,"properties":{"count":2,"plugin":"a","tags":{"v":"1.10"}}}"#;
     assert_eq!(spec.document.as_json(), expected);
-    assert!(object_from_json(&key, r#"{"plugin":"a"},"options":{}"#, "").is_err());
+    assert!(object_from_json(&key, r#"{"plugin":"a"},"options":{}"#, "", |_| None).is_err());
 }
 
 #[test]
