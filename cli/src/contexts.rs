@@ -130,7 +130,7 @@ pub(crate) fn selected() -> Result<Option<String>, Failure> {
 }
 
 pub(crate) fn select(name: &str) -> Result<(), Failure> {
-    write_privately(&selection_file()?, &format!("{name}\n"))
+    write_privately(&selection_file()?, format!("{name}\n"))
 }
 
 /// Whether commands use this context when no host is named.

@@ -75,5 +75,5 @@ pub(crate) fn save(hosts: &Hosts) -> Result<(), Failure> {
     let file = file().ok_or_else(|| {
         Failure::new("cannot find the current user's home directory").remedy("set INFRAKIT_HOME")
     })?;
-    contexts::write_privately(&file, &format!("{}\n", api::yaml::write(&json!(hosts)).trim_end()))
+    contexts::write_privately(&file, format!("{}\n", api::yaml::write(&json!(hosts)).trim_end()))
 }

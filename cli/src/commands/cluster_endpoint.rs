@@ -144,7 +144,7 @@ impl Endpoint {
     }
 
     fn save(&self, name: &str) -> Result<(), Failure> {
-        contexts::write_privately(&home::directory(name)?.join(CACHE), &json!(self).to_string())
+        contexts::write_privately(&home::directory(name)?.join(CACHE), json!(self).to_string())
     }
 
     async fn still_listens(&mut self, name: &str) -> bool {

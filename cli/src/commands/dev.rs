@@ -88,7 +88,7 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
             committed = commit(declared, &kinds, &plugins_dir, global) => {
                 // What is wrong with a file can be mended from the other terminal.
                 if let Err(failure) = committed {
-                    report::print(&failure, global.output);
+                    _ = report::print(&failure, global.output);
                 }
             }
         }

@@ -116,7 +116,7 @@ pub(crate) async fn run(args: LocalArgs, global: &Global) -> Result<u8, Failure>
     match (found.verb.run)(inner, &target).await {
         // Only here it is known that JSON was asked for.
         Err(failure) if target.global.output == Format::Json => {
-            report::print(&failure, Format::Json);
+            _ = report::print(&failure, Format::Json);
             Ok(failure.exit)
         }
         result => result,

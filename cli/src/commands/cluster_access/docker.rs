@@ -121,7 +121,7 @@ pub(crate) fn add(cluster: &str) -> Result<String, Failure> {
         "Metadata": {"Description": format!("InfraKit cluster {cluster}")},
         "Endpoints": {"docker": {"Host": format!("ssh://{alias}"), "SkipTLSVerify": false}},
     });
-    write_privately(&file(&name), &meta.to_string()).map(|()| name)
+    write_privately(&file(&name), meta.to_string()).map(|()| name)
 }
 
 pub(crate) fn remove(cluster: &str) -> Result<(), Failure> {
@@ -130,7 +130,7 @@ pub(crate) fn remove(cluster: &str) -> Result<(), Failure> {
         // Docker refuses every command while its current context is missing.
         if let Some(mut config) = read_json(&path).filter(|it| it["currentContext"] == name.as_str()) {
             config["currentContext"] = json!("default");
-            home::replace(&path, &format!("{config:#}\n"))?;
+            home::replace(&path, format!("{config:#}\n"))?;
         }
         home::remove_directory(&directory)?;
     }

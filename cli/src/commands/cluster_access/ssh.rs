@@ -353,7 +353,7 @@ mod tests {
         let (address, user) = ("127.0.0.1".to_owned(), "root".to_owned());
         let login = SshLogin { address, port: 22, user, host_key: None, jump: None };
         let connection = Connection::to("behind a proxy".to_owned()).unwrap();
-        let remote = Remote { login, config, connection, prompts: false };
+        let remote = Remote { login, config, connection, jump: None, prompts: false };
         let result = tokio::time::timeout(Duration::from_secs(60), remote.run(":")).await;
         let failure = result.expect("the command ends before its proxy").unwrap_err();
         assert_eq!(failure.exit, report::UNREACHABLE);

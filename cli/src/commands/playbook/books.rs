@@ -168,7 +168,7 @@ pub(super) fn load() -> Result<BTreeMap<String, Book>, Failure> {
 
 fn save(books: &BTreeMap<String, Book>) -> Result<(), Failure> {
     let value = serde_json::to_value(books).map_err(|error| Failure::new(error.to_string()))?;
-    contexts::write_privately(&file()?, &api::yaml::write(&value))
+    contexts::write_privately(&file()?, api::yaml::write(&value))
 }
 
 pub(super) fn find(name: &str) -> Result<Book, Failure> {

@@ -3,7 +3,7 @@
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::objects::change::ObjectDeclaration;
-use model::objects::{ObjectSpec, owned};
+use model::objects::owned;
 use model::problem::MAX_PROBLEMS;
 use model::state::ObjectState;
 use model::{GroupSpec, State};

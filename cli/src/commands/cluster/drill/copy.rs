@@ -51,7 +51,7 @@ fn text(name: &str, properties: &Value) -> String {
 }
 
 pub(super) fn save(file: &ClusterFile, properties: &Value) -> Result<(), Failure> {
-    write_privately(Path::new(&file.path), &text(&file.name, properties))
+    write_privately(Path::new(&file.path), text(&file.name, properties))
 }
 
 /// The name of the context with the drill's own login.
