@@ -40,7 +40,7 @@ need_rust() {
 claim_target_dir() {
     [ "$(cat "$CARGO_TARGET_DIR/checkout" 2>/dev/null)" != "$top" ] || return 0
     mkdir -p "$CARGO_TARGET_DIR"
-    flock --nonblock "$CARGO_TARGET_DIR" rm -rf "$CARGO_TARGET_DIR"/{*,*/*}/.fingerprint/infrakit-* \
+    flock --nonblock "$CARGO_TARGET_DIR" rm -rf "$CARGO_TARGET_DIR"/{*,*/*}/build/infrakit-*/*/fingerprint \
         || fail "the tests of another clone are using $CARGO_TARGET_DIR" "wait until they end, or set CARGO_TARGET_DIR"
     echo "$top" >"$CARGO_TARGET_DIR/checkout"
 }

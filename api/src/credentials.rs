@@ -158,7 +158,7 @@ impl CertificateRequest {
     /// Generates a key.
     pub fn new() -> Result<Self, BadCertificate> {
         let bad = |error: rcgen::Error| BadCertificate::new("cannot generate a key", error);
-        let key = KeyPair::generate().map_err(bad)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(bad)?;
         let mut params = CertificateParams::default();
         // The signer sets the subject; the one in the request is ignored.
         params.distinguished_name = DistinguishedName::new();
@@ -299,7 +299,7 @@ mod tests {
             since: (2, LogIndex(17)),
         };
         for subject in [Subject::Manager { cluster, lineage: 3, node: NodeId(7) }, person] {
-            let key = KeyPair::generate().expect("a key");
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
             let mut params = CertificateParams::default();
             params.distinguished_name = subject.distinguished_name();
             let certificate = params.self_signed(&key).expect("a certificate").der().clone();
@@ -313,7 +313,8 @@ mod tests {
                 assert!(Credentials::from_pem(&text[..cut]).is_err(), "cut at {cut}");
             }
         }
-        let nobody = CertificateParams::default().self_signed(&KeyPair::generate().expect("a key"));
+        let nobody = CertificateParams::default()
+            .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"));
         assert!(Subject::of(nobody.expect("a certificate").der()).is_err());
     }
 }

@@ -9,14 +9,9 @@ pub fn program() -> PathBuf {
     if let Some(path) = std::env::var_os("INFRAKIT_BIN") {
         return path.into();
     }
-    let mut path = std::env::current_exe().expect("a test knows its own path");
-    path.pop();
-    if path.ends_with("deps") {
-        path.pop();
-    }
-    let program = path.join("infrakit");
-    assert!(program.exists(), "{} is not built; run `cargo build -p infrakit-cli`", program.display());
-    program
+    let test = std::env::current_exe().expect("a test knows its own path");
+    let program = test.ancestors().map(|it| it.join("infrakit")).find(|it| it.is_file());
+    program.expect("the program is not built; run `cargo build -p infrakit-cli`")
 }
 
 /// What is around a process.

@@ -44,7 +44,7 @@ pub(crate) fn follow(
 }
 
 fn make(cluster: &ClusterId, before: Option<&Authority>) -> Result<(Authority, Arc<[u8]>), BadCertificate> {
-    let key = KeyPair::generate().map_err(bad)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(bad)?;
     let mut params = CertificateParams::default();
     params.not_before = rcgen::date_time_ymd(AUTHORITY_YEARS.0, 1, 1);
     params.not_after = rcgen::date_time_ymd(AUTHORITY_YEARS.1, 12, 31);
@@ -153,7 +153,7 @@ mod tests {
         let (from, to) = credentials.validity().expect("it can be read");
         assert_eq!((to - from) as u64, 3600 + BACKDATED.as_secs());
         // Somebody who asks to be an authority is none.
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut greedy = CertificateParams::default();
         greedy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         greedy.distinguished_name.push(DnType::OrganizationalUnitName, "admin");

@@ -153,7 +153,10 @@ struct Etcd {
 
 /// A certificate for all of etcd and its client, in files as etcd wants them.
 fn certify(dir: &Path) -> Credentials {
-    let (root_key, key) = (KeyPair::generate().expect("a key"), KeyPair::generate().expect("a key"));
+    let (root_key, key) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+    );
     let mut root = CertificateParams::default();
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let issued = root.self_signed(&root_key).expect("a certificate").der().clone();

@@ -49,7 +49,7 @@ impl KeyKind {
 
     /// The value of a new secret.
     pub(crate) fn generate(self) -> Result<String, rcgen::Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         if self == Self::ServiceAccount {
             return Ok(key.serialize_pem());
         }
@@ -147,7 +147,7 @@ impl Credential {
         params.distinguished_name.push(DnType::OrganizationName, organization);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(Credential { public: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
     }
 

@@ -20,7 +20,10 @@ impl Drop for Running {
 /// Cargo builds examples beside the tests.
 fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("this test");
-    test.ancestors().nth(2).expect("the directory of the profile").join("examples").join(name)
+    test.ancestors()
+        .map(|it| it.join("examples").join(name))
+        .find(|it| it.is_file())
+        .expect("the example is built")
 }
 
 #[tokio::test(flavor = "multi_thread")]
