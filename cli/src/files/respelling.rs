@@ -20,7 +20,7 @@ properties:
     Options: {rate-limit: "2.0"}
     Environment: [A_TOKEN]
     Hosts: [{name: "010", address: 192.0.2.1, port: 2222, zone: "1.10", jump: {address: a, port: 22, user: "007"}}]
-    Properties: {fallback_types: ["1.10"], require_private_address: true}
+    Properties: {FallbackTypes: ["1.10"], require_private_address: true}
   ControlPlane: {Size: 3, Architecture: arm64, LoadBalancer: false, Updating: {MaxSurge: 1, Windows: ["Mon-Fri 22:00-04:00"]}}
   Workers:
     name: {Min: 1, Max: 4, Labels: {a: "1.10", b: "2.0", c: "12345e7", d: "yes", e: "0x1F", f: "True", "on": "1_000", "1.10": "+1"}}

@@ -58,7 +58,7 @@ async fn bad_input_gets_one_clear_error_its_exit_code_and_changes_nothing() {
             "error[E1203]: <stdin>:6:11: properties.Flavor: plugin `nosuch` does not answer",
         ),
         (
-            web.replace("Init: [echo hi]", "Init: 7").into_bytes(),
+            web.replace("Init: [echo hi]", "Init: {a: b}").into_bytes(),
             65,
             "error[E1204]: <stdin>:6:42: properties.Flavor.Properties.Init: plugin `vanilla` rejected the properties: invalid type",
         ),

@@ -8,13 +8,14 @@ pub(super) const KIND: Kind = Kind {
     name: "inventory",
     plugins: |root| Inventory::read(root).0.into_iter().map(|(_, it)| it.plugin).collect(),
     check: |root| {
-        let categories = root.get("properties").entries();
-        match categories.iter().find(|(name, _)| name.len() > MAX_CATEGORY_BYTES) {
-            Some((_, field)) => field.wrong(
+        let properties = root.get("properties");
+        if properties.entries().iter().any(|(name, _)| name.len() > MAX_CATEGORY_BYTES) {
+            properties.wrong(
                 format!("the name of a category has more than the limit of {MAX_CATEGORY_BYTES} bytes"),
                 "shorten it",
-            ),
-            None => drop(Inventory::read(root)),
+            );
+        } else {
+            Inventory::read(root);
         }
         Relations::default()
     },

@@ -242,7 +242,7 @@ fn match_file(file: &mut ClusterFile, state: &State, assets: &[Asset]) -> Result
         file.existing_groups
             .insert(group.spec.id.to_string(), ExistingGroup { instance_properties, is_proven: true });
     }
-    if file.cluster.resolved.get(SSH_KEY) != Some(&file.authorized_keys()?) {
+    if !file.has_keys(file.cluster.resolved.get(SSH_KEY))? {
         report::warn("Access.SSHKey differs from the cluster's key, so surviving workers will be replaced");
         file.cluster.resolved.remove(SSH_KEY);
     }

@@ -14,17 +14,20 @@ use crate::report::Failure;
 const MAX_KEY_BYTES: usize = 8 << 10;
 
 impl ClusterFile {
-    /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions. They are sorted, so that another
-    /// order replaces no machine.
+    /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions.
     pub(crate) fn authorized_keys(&self) -> Result<String, Failure> {
         let entries = &self.cluster.access.ssh_keys;
-        let mut lines = BTreeSet::new();
+        let mut lines = Vec::new();
         for (at, entry) in entries.iter().enumerate() {
             let field =
                 if entries.len() > 1 { format!("Access.SSHKey[{at}]") } else { "Access.SSHKey".to_owned() };
-            lines.extend(self.read_entry(&field, entry)?.iter().map(ToString::to_string));
+            for line in self.read_entry(&field, entry)?.iter().map(ToString::to_string) {
+                if !lines.contains(&line) {
+                    lines.push(line);
+                }
+            }
         }
-        let text = Vec::from_iter(lines).join("\n");
+        let text = lines.join("\n");
         if text.len() > MAX_KEY_BYTES {
             let what = format!(
                 "Access.SSHKey: the keys have {} bytes, and a machine's user data has room for {MAX_KEY_BYTES}",
@@ -33,6 +36,12 @@ impl ClusterFile {
             return Err(self.invalid(what).remedy("use fewer keys, or Ed25519 keys; nothing was changed"));
         }
         Ok(text)
+    }
+
+    /// Whether the file has the keys in `stored`. Another order is no reason to replace a machine.
+    pub(crate) fn has_keys(&self, stored: Option<&String>) -> Result<bool, Failure> {
+        let own = self.authorized_keys()?;
+        Ok(stored.is_some_and(|it| BTreeSet::from_iter(it.lines()) == BTreeSet::from_iter(own.lines())))
     }
 
     fn read_entry(&self, field: &str, entry: &str) -> Result<Vec<AuthorizedKey>, Failure> {

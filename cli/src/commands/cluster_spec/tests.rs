@@ -181,6 +181,15 @@ async fn an_override_replaces_a_generated_field_in_any_case() {
     assert_eq!(expand(&FILE.replace("Size: 2", respelled)).await.unwrap().specs, expected);
 }
 
+#[test]
+fn another_order_of_the_keys_is_no_change() {
+    let [first, second] = [1, 2].map(|it| spi::ssh_keys::PublicKey::ed25519([it; 32]).to_string());
+    let (start, _) = FILE.split_once("{SSHKey").unwrap();
+    let file = read_file(&format!("{start}{{SSHKey: [{first}, {second}]}}"));
+    assert!(file.has_keys(Some(&format!("{second}\n{first}"))).unwrap());
+    assert!(!file.has_keys(Some(&first)).unwrap());
+}
+
 #[tokio::test]
 async fn the_machines_get_every_key_once_however_it_is_written() {
     let [first, second] = [1, 2].map(|it| spi::ssh_keys::PublicKey::ed25519([it; 32]).to_string());

@@ -83,9 +83,10 @@ impl ClusterUpdate {
                 .any(|it| it.state == "Ready" && it.template_revision == status.target_revision);
             file.existing_groups.insert(group.to_string(), ExistingGroup { instance_properties, is_proven });
         }
-        if file.cluster.access.ssh_keys != old.cluster.access.ssh_keys {
+        let has_same_keys = file.has_keys(old.cluster.resolved.get(SSH_KEY)).ok();
+        if has_same_keys != Some(true) && file.cluster.access.ssh_keys != old.cluster.access.ssh_keys {
             file.cluster.resolved.remove(SSH_KEY);
-        } else if file.authorized_keys().is_ok_and(|it| Some(&it) != old.cluster.resolved.get(SSH_KEY)) {
+        } else if has_same_keys == Some(false) {
             report::warn(
                 "the key file in Access.SSHKey differs from the cluster's key, and is ignored; to change the key, set Access.SSHKey to another path",
             );

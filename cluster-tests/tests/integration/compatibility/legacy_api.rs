@@ -86,7 +86,7 @@ async fn a_client_of_0_2_0_manages_groups() {
 async fn plans_objections_and_free_mean_what_they_meant_in_0_2_0() {
     let cluster = Cluster::of(3).await;
     let mut manager = connect(&cluster, &cluster.log_in(Role::Operator, "ann").await).await;
-    let rejected = with_flavor(web(1), "vanilla", r#"{"Init": 7}"#);
+    let rejected = with_flavor(web(1), "vanilla", r#"{"Init": {"a": "b"}}"#);
     let error = api::Error::from(manager.commit(rejected).await.expect_err("Init is a list"));
     assert!(error.objections[0].cause.starts_with("Init: "), "{error:?}");
 

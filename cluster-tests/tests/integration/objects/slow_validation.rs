@@ -78,7 +78,7 @@ async fn an_undo_waits_too() {
         apply(&cluster, &group("web", 0, image).replace("simulator/compute", "slow"));
     }
     slow.unfinished.store(2, SeqCst);
-    assert!(run(&cluster, 0, "rollout undo web", "").contains("waiting for plugin `slow`"));
+    assert!(run(&cluster, 0, "rollout undo web --to-revision 1", "").contains("waiting for plugin `slow`"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
