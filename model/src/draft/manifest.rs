@@ -5,10 +5,13 @@ use std::ops::{ControlFlow, Range};
 
 use serde_json::Value as Json;
 
+use super::encoding::decode_text;
 use super::notes::{Notes, join};
+use super::source::{Source, diagnosed, whole};
 use super::tree::{Node, Value};
+use super::version::Yaml;
 use super::yaml::Limits;
-use super::{Source, Yaml, decode_text, diagnosed, spot, suspect, whole};
+use super::{spot, suspect};
 use crate::problem::{Place, Problem, Problems, bounded};
 
 /// The size limit of a manifest.

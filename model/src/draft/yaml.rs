@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
-use super::Source;
 use super::scalar::{self, Readings};
 use super::tree::{Key, Node, Remark, Tree, Value};
 use super::version::Yaml;
@@ -39,8 +38,10 @@ impl Limits {
 /// Passes each document of a text to `visit`, until `visit` stops. Returns whether what was read could be meant as JSON but for
 /// numbers and literals that JSON does not have.
 pub(super) fn parse(
-    Source { text, limits, is_manifest }: Source<'_>,
+    text: &str,
     yaml: Yaml,
+    limits: Limits,
+    is_manifest: bool,
     visit: &mut dyn FnMut(Tree) -> ControlFlow<()>,
 ) -> Result<bool, Problem> {
     let mut reader = Reader {

@@ -14,7 +14,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-spi", &["infrakit-model", "infrakit-template", "infrakit-http"]),
     ("infrakit-kit", &["infrakit-model", "infrakit-http", "infrakit-spi"]),
     ("infrakit-images", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
-    ("infrakit-aws-session", &["infrakit-spi", "infrakit-kit"]),
+    ("infrakit-aws-session", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-blueprint", &["infrakit-model", "infrakit-spi"]),
     ("infrakit-cloud", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-bucket", &["infrakit-spi", "infrakit-kit", "infrakit-aws-session", "infrakit-cloud"]),

@@ -1,5 +1,6 @@
 //! Finds the region and the credentials as the AWS CLI does, and renews the credentials.
 
+mod expiry;
 mod profiles;
 mod program;
 
@@ -24,13 +25,14 @@ use spi::Error;
 use spi::credential::variable;
 use tokio::time::Instant;
 
-use crate::profiles::Profiles;
+use crate::expiry::RENEWAL_MARGIN;
+pub use crate::expiry::epoch_seconds;
+use crate::profiles::{Profiles, causes};
 
 /// The remedy for credentials that have expired or are rejected.
 pub const RENEW: &str = "check the plugin's credentials and the clock of its machine, and renew an expired session with `aws login` or `aws sso login`";
 
-/// Credentials are renewed this long before they expire, and at least this often, because their files may change.
-const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
+/// Credentials are renewed at least this often, because their files may change.
 const MAX_AGE: Duration = Duration::from_secs(900);
 /// The shortest time between two searches, which may run a program or call a service.
 const MIN_AGE: Duration = Duration::from_secs(3);
@@ -230,13 +232,6 @@ fn no_credentials() -> Error {
     )
 }
 
-/// The messages of an error's sources. The error's own says only that loading failed.
-fn causes(error: &dyn std::error::Error) -> String {
-    let sources: Vec<String> =
-        std::iter::successors(error.source(), |it| it.source()).map(|it| it.to_string()).collect();
-    if sources.is_empty() { error.to_string() } else { sources.join(": ") }
-}
-
 /// Lets the SDK use the plugin's HTTP client, with its proxies and certificate authorities.
 #[derive(Debug)]
 struct SdkConnector {
@@ -256,10 +251,4 @@ impl HttpConnector for SdkConnector {
                 .map_err(|it| ConnectorError::other(it.into(), None))
         })
     }
-}
-
-/// A time in a response of AWS, in seconds since 1970.
-pub fn epoch_seconds(text: &str) -> Option<i64> {
-    use aws_smithy_types::date_time::{DateTime, Format};
-    DateTime::from_str(text, Format::DateTime).ok().map(|it| it.secs())
 }

@@ -9,8 +9,6 @@ use futures_util::FutureExt;
 use spi::Error;
 use spi::credential::variable;
 
-use crate::causes;
-
 const MAX_FILE: usize = 16 << 20;
 const FILES: [(EnvConfigFileKind, &str, &str); 2] = [
     (EnvConfigFileKind::Config, "AWS_CONFIG_FILE", "~/.aws/config"),
@@ -101,6 +99,13 @@ pub(crate) fn expand_home(path: &str) -> PathBuf {
         Some((rest, home)) => home.join(rest),
         None => path.into(),
     }
+}
+
+/// The messages of an error's sources. The error's own says only that loading failed.
+pub(crate) fn causes(error: &dyn std::error::Error) -> String {
+    let sources: Vec<String> =
+        std::iter::successors(error.source(), |it| it.source()).map(|it| it.to_string()).collect();
+    if sources.is_empty() { error.to_string() } else { sources.join(": ") }
 }
 
 fn parse(files: &EnvConfigFiles) -> Result<ProfileSet, String> {

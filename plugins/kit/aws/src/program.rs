@@ -12,7 +12,7 @@ use serde_json::Value;
 use spi::Error;
 use tokio::process::Command;
 
-use crate::{RENEWAL_MARGIN, epoch_seconds};
+use crate::expiry::{RENEWAL_MARGIN, epoch_seconds};
 
 /// Shorter than a plugin call. A program that waits for a code stops at the terminal until this time is over.
 const TIMEOUT: Duration = Duration::from_secs(8);
