@@ -38,6 +38,8 @@ pub enum KeyError {
     Rfc4716,
     #[error("is a public key in PEM format; convert it with `ssh-keygen -i -m PKCS8 -f FILE`")]
     Pem,
+    #[error("has the mode {0:04o}, and ssh ignores a key that others can access; run `chmod 600` on it")]
+    Mode(u32),
     #[error("is a certificate; use the public key that it certifies")]
     Certificate,
     #[error("has text before the key that is no option of authorized_keys; remove that text")]
@@ -185,6 +187,16 @@ pub struct PrivateKeyFile {
 }
 
 impl PrivateKeyFile {
+    /// Fails if ssh would ignore the file because of its permissions.
+    pub fn check_mode(path: &std::path::Path) -> Result<(), KeyError> {
+        use std::os::unix::fs::MetadataExt;
+        let own = path.metadata().ok().filter(|it| it.uid() == rustix::process::getuid().as_raw());
+        match own.map(|it| it.mode() & 0o777) {
+            Some(mode) if mode & 0o077 != 0 => Err(KeyError::Mode(mode)),
+            _ => Ok(()),
+        }
+    }
+
     /// Reads a key in OpenSSH's format or in PEM. Of a key in PEM, as clouds issue them, only the envelope is checked.
     pub fn parse(bytes: &[u8]) -> Result<Self, KeyError> {
         let written = decode_text_lossy(bytes);

@@ -75,7 +75,12 @@ impl<'a> Identities<'a> {
         let bytes =
             spi::read_limited(path, MAX_KEY_FILE_BYTES).map_err(|it| format!("cannot be read: {it}"))?;
         let key = PrivateKeyFile::parse(&bytes).map_err(|it| it.to_string())?;
-        let file = if key.text.as_bytes() == bytes { path.to_owned() } else { self.store(&key.text)? };
+        let file = if key.text.as_bytes() == bytes {
+            PrivateKeyFile::check_mode(path).map_err(|it| it.to_string())?;
+            path.to_owned()
+        } else {
+            self.store(&key.text)?
+        };
         if !self.files.contains(&file) {
             self.files.push(file.clone());
         }
@@ -172,7 +177,7 @@ fn public_files_in_home(keys: &[PublicKey]) -> Vec<PathBuf> {
     files.filter(|it| it.extension().is_some_and(|it| it == "pub")).filter(has_key).collect()
 }
 
-/// Asks ssh-keygen, which refuses what ssh refuses, such as a file that others can read.
+/// Asks ssh-keygen, which refuses what ssh refuses.
 fn public_half(private: &Path) -> Result<PublicKey, String> {
     let line = output(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(private))?;
     PublicKey::parse(&line).map_err(|it| format!("the public half of {} {it}", private.display()))
@@ -195,6 +200,9 @@ fn output(command: &mut Command) -> Result<String, String> {
     })?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(kit::process::tail(&[output.stdout, output.stderr].concat(), MAX_MESSAGE_BYTES)),
+        false => {
+            Err(kit::process::tail(&[output.stdout, output.stderr].concat(), MAX_MESSAGE_BYTES)
+                .replace('\r', ""))
+        }
     }
 }

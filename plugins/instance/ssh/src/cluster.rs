@@ -61,7 +61,7 @@ impl Blueprint for ClusterBlueprint {
             return Ok(());
         }
         let hosts = checked(cluster)?;
-        let connector = Connector::new(setup.options.get("key-file"));
+        let connector = Connector::as_manager(setup.options.get("key-file"));
         let connector = Arc::new(connector.map_err(|it| Error::invalid(format!("Provider.Files.{it}")))?);
         let mut fleet =
             Fleet::new(hosts.iter().map(|it| Host::new(it.clone(), Arc::clone(&connector))).collect());

@@ -13,7 +13,9 @@ pub(crate) fn host_key_field(text: &str) -> &'static str {
 /// Each message has the form `WHAT; REMEDY`.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum HostFailure {
-    #[error("the SSH key was refused ({0}); check key-file, and that user's authorized_keys")]
+    #[error(
+        "the SSH key was refused ({0}); check key-file, and that user's authorized_keys, because a cluster uses no SSH certificate"
+    )]
     KeyRefused(String),
     #[error(
         "the host key has changed, or is not the declared one; if you expected that, update {0} in the list of hosts"

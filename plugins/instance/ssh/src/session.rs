@@ -50,7 +50,16 @@ pub(crate) struct Connector {
 
 impl Connector {
     pub(crate) fn new(key_file: Option<&String>) -> Result<Self, NotMade> {
-        let key_file = key_file.map(|it| KeyFile::read(it)).transpose()?;
+        Self::with(key_file, false)
+    }
+
+    /// Logs in as a cluster's managers will, which get no certificate with the key.
+    pub(crate) fn as_manager(key_file: Option<&String>) -> Result<Self, NotMade> {
+        Self::with(key_file, true)
+    }
+
+    fn with(key_file: Option<&String>, is_alone: bool) -> Result<Self, NotMade> {
+        let key_file = key_file.map(|it| KeyFile::read(it, is_alone)).transpose()?;
         Ok(Self { key_file, jump_logins: Semaphore::new(MAX_JUMP_LOGINS) })
     }
 
