@@ -142,6 +142,14 @@ def test_a_place_for_the_login_that_cannot_be_written_is_found_before_any_change
     assert front.changes() == []
 
 
+def test_a_kubeconfig_that_is_a_directory_is_named_before_any_change(front):
+    operator = Operator(front)
+    operator.write(**KUBERNETES)
+    operator.environment["KUBECONFIG"] = str(operator.home / "bin")
+    assert f"{operator.home}/bin cause: Is a directory" in operator.run("create", "--yes", succeeds=False)
+    assert front.changes() == []
+
+
 def test_init_asks_for_the_address_through_the_proxy(tmp_path):
     class Proxy(BaseHTTPRequestHandler):
         def do_GET(self):

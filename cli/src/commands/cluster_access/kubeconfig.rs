@@ -51,7 +51,12 @@ fn parse(path: &Path, text: &str) -> Result<Option<Value>, Failure> {
 
 impl Kubeconfig {
     fn read(path: PathBuf) -> Result<Self, Failure> {
-        let text = home::read(&path)?;
+        let text = home::read(&path).map_err(|failure| match failure.remedy.is_empty() {
+            true => {
+                failure.remedy("make it a file that you can read and write, or name another in KUBECONFIG")
+            }
+            false => failure,
+        })?;
         if let Some(config) = parse(&path, &text)? {
             return Ok(Self { path, text, config });
         }
@@ -89,7 +94,7 @@ impl Kubeconfigs {
         let mut paths =
             Vec::from_iter(std::env::split_paths(&listed).filter_map(|it| std::path::absolute(it).ok()));
         // Replacing a device, such as /dev/null, would damage the system.
-        paths.retain(|it| it.is_file() || !it.exists());
+        paths.retain(|it| it.is_file() || it.is_dir() || !it.exists());
         if paths.is_empty() {
             paths.push(home::in_home(".kube/config")?);
         }
