@@ -83,7 +83,8 @@ impl ClusterFile {
     /// Refuses a variable with the path of a file, because the managers would get only that path.
     pub(super) fn check_file_variables(&self) -> Result<(), Failure> {
         let provider = &self.cluster.provider;
-        let is_declared = |key: &str| provider.files.contains_key(key) || provider.options.contains_key(key);
+        let all = [&provider.files, &provider.options, &self.plugin.manager_options];
+        let is_declared = |key: &str| all.iter().any(|it| it.contains_key(key));
         let is_file = |key: &str| key.ends_with("-file") || key == "credentials";
         match options_in_environment(self.kind()).into_iter().find(|(key, _)| is_file(key) && !is_declared(key)) {
             Some((key, path)) => Err(self

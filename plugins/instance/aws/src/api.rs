@@ -181,7 +181,11 @@ impl Api {
             .map_err(|why| Error::internal(format!("cannot sign a request to {url}: {why}")))?;
         let response = self.http.send(request, MAX_RESPONSE, until).await.map_err(|error| match error {
             http::Error::NotSent(why) => {
-                Error::new(Class::Unavailable, format!("cannot connect to {url}: {why}"))
+                let remedy = match why.contains("invalid peer certificate") {
+                    true => "; if a firewall signs it, name a PEM file with that authority in AWS_CA_BUNDLE",
+                    false => "",
+                };
+                Error::new(Class::Unavailable, format!("cannot connect to {url}: {why}{remedy}"))
             }
             http::Error::Unanswered(why) => no_answer(why),
         })?;

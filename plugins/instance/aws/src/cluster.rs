@@ -62,11 +62,15 @@ impl Blueprint for ClusterBlueprint {
                 "remove it",
             ));
         }
+        // The managers sign in with the role of their machines, and are not behind the operator's firewall.
+        let provider = &cluster.provider;
+        let has_authority =
+            provider.files.contains_key("ca-file") || provider.options.contains_key("ca-file");
+        let local_options = std::iter::once("profile").chain((!has_authority).then_some("ca-file"));
         Ok(PluginSettings {
             types: TYPES.map(|it| format!("aws/{it}")).into(),
             options: options.map(|(key, value)| (key.to_owned(), value)).into(),
-            // The managers sign in with the role of their machines.
-            manager_options: [("profile".to_owned(), String::new())].into(),
+            manager_options: local_options.map(|it| (it.to_owned(), String::new())).collect(),
             ..PluginSettings::default()
         })
     }
