@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use serde_json::Value as Json;
 
-use super::notes::{AMBIGUOUS_YAML, Notes, join};
+use super::notes::{Notes, join};
 use super::scalar::{is_whole, truth};
 use super::shape::Shape;
 use super::tree::{Key, Node, Value};
@@ -136,7 +136,7 @@ impl<'a> Conformer<'a> {
         if owner == Owner::InfraKit
             && let Some(remark) = node.remark.take_if(|it| it.is_refused)
         {
-            self.notes.wrong(remark.place, path, remark.what, AMBIGUOUS_YAML);
+            self.notes.wrong(remark.place, path, remark.what, remark.remedy);
         }
     }
 

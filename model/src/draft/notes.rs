@@ -10,10 +10,6 @@ use crate::objects::ObjectSpec;
 use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt, nearest};
 
-/// What to do about a value that YAML 1.1 and YAML 1.2 read differently.
-pub(super) const AMBIGUOUS_YAML: &str = "use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), \
-                              or pass `--yaml 1.1` or `--yaml 1.2`";
-
 /// The problems, warnings and spots that were found.
 #[derive(Default)]
 pub(super) struct Notes {
@@ -86,7 +82,7 @@ impl Notes {
             && reported.insert((remark.place, "value"))
         {
             let what = format!("{}: {}", remark.what, remark.taken);
-            self.warn(remark.place, path, what, AMBIGUOUS_YAML);
+            self.warn(remark.place, path, what, remark.remedy);
         }
         match node.taken() {
             Value::String(text) => {

@@ -1,6 +1,6 @@
 //! Reads typed values and known fields from a tree.
 
-use super::notes::{AMBIGUOUS_YAML, Notes, join};
+use super::notes::{Notes, join};
 use super::tree::{Node, Tree, Value};
 use crate::problem::{MAX_PROBLEMS, Place, nearest};
 use crate::time::Millis;
@@ -38,9 +38,9 @@ impl<'a> Reader<'a> {
     pub(super) fn agrees(&mut self, node: &Node, path: &str) {
         let Some(remark) = &node.remark else { return };
         if remark.is_refused {
-            self.notes.wrong(remark.place, path, remark.what.clone(), AMBIGUOUS_YAML);
+            self.notes.wrong(remark.place, path, remark.what.clone(), remark.remedy);
         } else {
-            self.notes.warn(remark.place, path, format!("{}: {}", remark.what, remark.taken), AMBIGUOUS_YAML);
+            self.notes.warn(remark.place, path, format!("{}: {}", remark.what, remark.taken), remark.remedy);
         }
     }
 

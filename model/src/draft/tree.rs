@@ -24,6 +24,10 @@ pub(super) struct Node {
     pub(super) remark: Option<Box<Remark>>,
 }
 
+/// What to do about a value that YAML 1.1 and YAML 1.2 read differently.
+pub(super) const AMBIGUOUS_YAML: &str = "use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), \
+                              or pass `--yaml 1.1` or `--yaml 1.2`";
+
 /// What YAML 1.1, as InfraKit read it, and YAML 1.2 make of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Remark {
@@ -36,6 +40,7 @@ pub(super) struct Remark {
     pub(super) older: Option<Value>,
     /// Whether it is refused in a field of ours.
     pub(super) is_refused: bool,
+    pub(super) remedy: &'static str,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

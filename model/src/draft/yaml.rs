@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use saphyr_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
 use super::scalar::{self, Readings};
-use super::tree::{Key, Node, Remark, Tree, Value};
+use super::tree::{AMBIGUOUS_YAML, Key, Node, Remark, Tree, Value};
 use super::version::Yaml;
 use crate::problem::{Place, Problem};
 
@@ -386,7 +386,14 @@ impl<'a> Reader<'a> {
             self.odd_literal |= serde_json::from_str::<serde_json::Value>(text).is_err();
         }
         let refuse = |what| problem(place, what, "remove any tag, and quote the value if it is a string");
-        let remark = |what, taken, older| Remark { place, what, taken, older, is_refused: true };
+        let remark = |what, taken, older| Remark {
+            place,
+            what,
+            taken,
+            older,
+            is_refused: true,
+            remedy: AMBIGUOUS_YAML,
+        };
         match (self.version, newer, older) {
             (Yaml::V1_2, newer, _) => newer.map(|value| (value, None)).map_err(refuse),
             (Yaml::V1_1, _, Some(older)) => Ok((older, None)),
@@ -411,7 +418,7 @@ impl<'a> Reader<'a> {
             (Err(what), Yaml::V1_2) => Err(problem(place, what, "remove the tag")),
             (Err(what), Yaml::Unsaid) => {
                 let taken = "the tag is ignored".to_owned();
-                Ok(Some(Remark { place, what, taken, older: None, is_refused: true }))
+                Ok(Some(Remark { place, what, taken, older: None, is_refused: true, remedy: AMBIGUOUS_YAML }))
             }
         }
     }
@@ -419,7 +426,15 @@ impl<'a> Reader<'a> {
     fn merge_remark(&self, merge: Option<Place>) -> Option<Remark> {
         let place = merge.filter(|_| self.version == Yaml::Unsaid)?;
         let what = "`<<` merges maps in YAML 1.1 and is an ordinary key in YAML 1.2".to_owned();
-        Some(Remark { place, what, taken: "read as a merge".to_owned(), older: None, is_refused: false })
+        let remedy = "to confirm that, begin the file with the lines `%YAML 1.1` and `---`";
+        Some(Remark {
+            place,
+            what,
+            taken: "read as a merge".to_owned(),
+            older: None,
+            is_refused: false,
+            remedy,
+        })
     }
 }
 
