@@ -93,16 +93,6 @@ def test_the_aws_cli_is_asked_once_for_a_role_that_needs_mfa(front):
     assert all(it in message for it in ("MFA", "no code", "aws sts get-caller-identity")), message
 
 
-@on_aws
-def test_the_ca_bundle_of_the_operators_machine_does_not_go_to_the_managers(front):
-    operator = Operator(front)
-    operator.write(Provider={"Plugin": "aws", "Location": "eu-west-1"}, ControlPlane={"Type": "t3.medium"}, Workers=None)
-    operator.environment |= {"AWS_ENDPOINT_URL": front.url, "AWS_CA_BUNDLE": "/etc/ssl/certs/ca-certificates.crt"}
-    with operator.running("render") as process:
-        process.wait(timeout=180)
-    assert "ca-file" not in operator.output()
-
-
 @pytest.mark.parametrize("padding", ["\n", "\r", " \r\n"])
 def test_a_token_is_trimmed_and_the_plans_name_its_variable(front, padding):
     operator = Operator(front)

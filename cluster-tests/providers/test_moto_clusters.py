@@ -191,6 +191,8 @@ def test_refusals_create_nothing(account):
     assert "af-south-1 exists and is enabled" in account.run("render", succeeds=False)
     account.write()
     with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(account.environment, "AWS_CA_BUNDLE", "/etc/ssl/certs/ca-certificates.crt")
+        assert "ca-file" not in account.run("render"), "the bundle is only for the operator's machine"
         patch.setitem(account.environment, "AWS_SECRET_ACCESS_KEY", "wrong")
         assert "does not accept the credentials" in account.run("create", "--yes", succeeds=False)
     assert account.inventory() == before
