@@ -294,6 +294,7 @@ unknown: *shared
         }
         let utf16 = Vec::from_iter(format!("\u{feff}{BLOCK}").encode_utf16().flat_map(u16::to_le_bytes));
         assert_eq!(round_trip(utf16)[1], BLOCK);
+        assert_eq!(round_trip(BLOCK.replace('\n', "\r"))[1], BLOCK);
     }
 
     #[test]

@@ -13,7 +13,8 @@ const MAX_EDITS: usize = 200;
 /// The first document must be a map. Items of lists are matched by their `name`, and keys are never removed. Of a repeated key, the
 /// last one is edited. `read` must refuse a document that is nested very deeply.
 pub(super) fn edited(text: &str, wanted: &Value, read: impl Fn(&str) -> Option<Value>) -> Option<String> {
-    let mut text = text.to_owned();
+    // YAML also ends a line with CR alone.
+    let mut text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
     for _ in 0..MAX_EDITS {
         let current = read(&text)?;
         if is_same(&current, wanted) {
