@@ -55,6 +55,10 @@ def test_the_spec_is_valid(key, text, tmp_path):
     if key != "kind":
         [complete] = [function for keys, function in COMPLETIONS.items() if key in keys.split()]
         text = yaml.safe_dump(complete(yaml.safe_load(text)))
+    for folder in re.findall(r"Manifest: (\./\S+)", text):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / "shop.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}")
     command = [os.environ["INFRAKIT_BIN"], "validate", "-"]
-    result = subprocess.run(command, input=text, env={"HOME": str(tmp_path)}, capture_output=True, text=True, timeout=60, check=False)
+    options = {"cwd": tmp_path, "env": {"HOME": str(tmp_path)}, "capture_output": True, "text": True, "timeout": 60}
+    result = subprocess.run(command, input=text, check=False, **options)
     assert result.returncode == 0 and "warning" not in result.stderr, result.stdout + result.stderr
