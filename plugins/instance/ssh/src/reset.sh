@@ -58,16 +58,21 @@ record_baseline() {
     for path in $(docker_state); do [ ! -e "$path" ] || echo /var/lib/docker; done >>"$before/data"
     for path in /etc/{docker/daemon.json,containerd/{config,certs.d/*/hosts}.toml,modules-load.d/kubernetes.conf,fstab,hosts} \
         /etc/systemd/system/kubelet.service.d/10-kubeadm.conf; do
-        [ ! -e "$path" ] || cp -p --parents "$path" "$before"
+        [ ! -e "$path" ] || copy_below "$before" "$path" -p
     done
     # The programs are large, and are replaced by renaming, so a hard link preserves them.
     for path in /usr/local/bin/{kube{adm,let,ctl},containerd{,-shim-runc-v2},ctr,runc}; do
-        [ ! -e "$path" ] || cp -al --parents "$path" "$before" 2>/dev/null || cp -a --parents "$path" "$before"
+        [ ! -e "$path" ] || copy_below "$before" "$path" -al 2>/dev/null || copy_below "$before" "$path" -a
     done
     list_mounts >"$before/mounts"
     list_packages >"$before/packages"
     list_holds >"$before/holds"
     ls /sys/class/net >"$before/links"
+}
+
+# Debian 12's cp fails with `--parents` and an absolute path if it also preserves attributes.
+copy_below() { # directory, absolute path, options of cp
+    mkdir -p "$1${2%/*}" && cp "$3" "$2" "$1$2"
 }
 
 # A full disk or a power cut must not leave half of a file such as /etc/fstab.
@@ -173,8 +178,6 @@ leave_kubernetes() {
     stop_units kubepods.slice
     # A volume whose server is behind a Service needs kube-proxy's rules to write its last data.
     remove_new /var/lib/kubelet
-    # The kernel removes a namespace's links later, and only when nothing else refers to the namespace.
-    had links cni0 || for id in /sys/class/net/cni0/brif/*; do ip link delete "${id##*/}" 2>/dev/null || :; done
     for id in /run/netns/cni-*; do [ ! -e "$id" ] || had mounts "$id" || ip netns delete "${id##*/}"; done
     # Other runtimes share the chains for host ports, so only the rules of Flannel's network, cbr0, are removed there.
     for tool in iptables ip6tables; do
@@ -242,6 +245,13 @@ remove_packages() {
         - "${purged[@]}"
 }
 
+delete_link() { # name
+    local port
+    # A bridge's ports lead to containers' namespaces, whose links the kernel removes only when nothing refers to the namespace.
+    for port in "/sys/class/net/$1"/brif/*; do had links "${port##*/}" || ip link delete "${port##*/}" 2>/dev/null || :; done
+    ip link delete "$1"
+}
+
 reset_host() {
     local parts part path link
     export DEBIAN_FRONTEND=noninteractive
@@ -259,7 +269,7 @@ reset_host() {
         # An older plugin may have made the claim. What is new is unknown for a path that it did not record.
         for path in "${paths[@]}"; do ! had roots "$path" || remove_new "$path"; done
         for link in /sys/class/net/*; do
-            [[ ! -e $link || ! ${link##*/} =~ ^($links)$ ]] || had links "${link##*/}" || ip link delete "${link##*/}"
+            [[ ! -e $link || ! ${link##*/} =~ ^($links)$ ]] || had links "${link##*/}" || delete_link "${link##*/}"
         done
     done
     # `cluster delete` renews this timer until the boot's files are gone.
