@@ -284,6 +284,7 @@ impl pb::Condition {
             "BackupStorageShared",
             "ClusterTimeSkewed",
             "VersionUnsupported",
+            "NotHardened",
         ]
         .contains(&self.r#type.as_str())
     }

@@ -27,6 +27,7 @@ pub(super) struct ClusterController {
     with_add_ons: Option<GroupId>,
     renewal: Renewal,
     kubernetes_version: Option<String>,
+    hardening: Option<warnings::Warning>,
 }
 
 impl ClusterController {
@@ -37,6 +38,7 @@ impl ClusterController {
             with_add_ons: groups.first().filter(|_| cluster.is_kubernetes()).cloned(),
             renewal: Renewal::new(&cluster),
             kubernetes_version: cluster.kubernetes_version().map(str::to_owned),
+            hardening: warnings::of_hardening(&cluster),
             backups: backups.zip(groups.into_iter().next()).map(|(it, group)| BackupSchedule::new(it, group)),
             notifiers: notifications.into_iter().map(|(name, it)| Notifier::new(name, it)).collect(),
         }
@@ -116,6 +118,7 @@ impl<W: World> Controller<W> for ClusterController {
         let spec = self.backups.as_ref().map(BackupSchedule::spec);
         status.troubles.extend(warnings::of_backups(spec, &context.state, context.now()));
         status.troubles.extend(warnings::of_clock(context.now(), context.wall_time()));
+        status.troubles.extend(self.hardening.clone());
         let version = self.kubernetes_version.as_ref();
         status.troubles.extend(version.and_then(|it| warnings::of_version(it, context.wall_time())));
         Ok(status)

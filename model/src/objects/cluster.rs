@@ -52,6 +52,8 @@ pub struct Cluster {
     pub add_ons: Value,
     /// `Kubernetes.CloudController`, as written.
     pub cloud_controller: Option<bool>,
+    /// `Hardened`, as written. See [`Cluster::is_hardened`].
+    pub asks_for_hardening: bool,
     /// The image of the test workload.
     pub test_image: Option<String>,
     pub provider: Provider,
@@ -114,6 +116,11 @@ impl Cluster {
     /// The key that `resolved` has if the cluster was created with a cloud controller.
     pub const CLOUD_CONTROLLER: &str = "CloudController";
 
+    /// The key in `resolved` of the version of the templates.
+    pub const LAYOUT: &str = "Layout";
+    /// The layout of every new cluster, and of an older one from the time that its file has `Hardened: true`.
+    pub const HARDENED_LAYOUT: &str = "3";
+
     /// The start of the keys in `resolved` that have the Kubernetes release for a `Version` as it was written.
     pub const RELEASE: &str = "Kubernetes.Release.";
     /// The start of the keys in `resolved` that have the version of containerd for a Kubernetes release.
@@ -132,6 +139,7 @@ impl Cluster {
             "Notifications",
             "MaxAge",
             "TestImage",
+            "Hardened",
         ];
         let it = root.get("properties").required().with_only(&keys);
         let provider = Provider::read(it.get("Provider").required());
@@ -146,12 +154,17 @@ impl Cluster {
             let what = format!("there are more than {MAX_ADD_ONS} add-ons");
             add_ons.wrong(what, "merge some of them; the built-in add-ons count too");
         }
+        let hardened = it.get("Hardened").flag();
+        if hardened == Some(false) {
+            it.get("Hardened").wrong("hardening cannot be turned off", "remove the field");
+        }
         let control_plane = it.get("ControlPlane");
         Self {
             orchestrator,
             flavor: it.get("Kubernetes").or(it.get("Swarm")).get("Properties").map(),
             add_ons: add_ons.map(),
             cloud_controller: it.get("Kubernetes").get("CloudController").flag(),
+            asks_for_hardening: hardened == Some(true),
             test_image: it.get("TestImage").text(),
             provider,
             has_load_balancer: control_plane.get("LoadBalancer").flag().unwrap_or(false),
@@ -197,6 +210,34 @@ impl Cluster {
     pub fn pinned_release(&self) -> Option<&str> {
         let release = self.resolved.get(&format!("{}{}", Self::RELEASE, self.kubernetes_version()?))?;
         self.resolved.contains_key(&format!("{}{release}", Self::CONTAINERD)).then_some(release)
+    }
+
+    /// Whether the cluster has closed ports, known host keys and Kubernetes' safe settings. They change the machines' templates and
+    /// can lock somebody out, so no upgrade adds them by itself.
+    pub fn is_hardened(&self) -> bool {
+        self.resolved.get(Self::LAYOUT).is_some_and(|it| it == Self::HARDENED_LAYOUT)
+    }
+
+    /// What hardening gives this cluster, for plans and for `doctor`.
+    pub fn hardening(&self) -> Vec<&'static str> {
+        let mut all = vec![
+            "the ports between nodes are closed to everyone else",
+            "only Access.From reaches the APIs",
+            "the SSH host keys of new machines are verified",
+        ];
+        if self.is_kubernetes() {
+            all.extend([
+                "Secrets are encrypted at rest",
+                "kubelets have signed serving certificates",
+                "there is an audit log",
+                "pods get the default seccomp profile and Pod Security warnings",
+                "nodes reserve memory and PIDs",
+            ]);
+        }
+        if matches!(self.orchestrator, Orchestrator::Kubernetes { has_cni: true, .. }) {
+            all.push("NetworkPolicies are enforced");
+        }
+        all
     }
 
     pub fn is_kubernetes(&self) -> bool {

@@ -21,12 +21,13 @@ use crate::report::{self, Failure};
 const FIRST_LAYOUT: &str = "1";
 /// The templates have the pinned container runtime and checksums.
 const PINNED_LAYOUT: &str = "2";
+const HARDENED_LAYOUT: &str = blueprint::Cluster::HARDENED_LAYOUT;
 const FLANNEL: &str = include_str!("flannel.yaml");
 
 /// Keys in `Resolved`.
 pub(crate) const SSH_KEY: &str = blueprint::Cluster::SSH_KEY;
 pub(crate) const CANNOT_START: &str = "CannotStartMachines";
-const LAYOUT_KEY: &str = "Layout";
+const LAYOUT_KEY: &str = blueprint::Cluster::LAYOUT;
 const RUNS_PODS: &str = "ControlPlaneRunsPods";
 
 pub(crate) struct Expansion {
@@ -100,7 +101,9 @@ impl ClusterFile {
         for (name, value) in defaults {
             self.cluster.resolved.entry(name.to_owned()).or_insert(value);
         }
-        if ![FIRST_LAYOUT, PINNED_LAYOUT].contains(&self.cluster.resolved[LAYOUT_KEY].as_str()) {
+        if ![FIRST_LAYOUT, PINNED_LAYOUT, HARDENED_LAYOUT]
+            .contains(&self.cluster.resolved[LAYOUT_KEY].as_str())
+        {
             return Err(Failure::new(format!(
                 "a later release of InfraKit has created cluster `{}`",
                 self.name
@@ -109,7 +112,9 @@ impl ClusterFile {
             .exit(report::CONFLICT));
         }
         self.resolve_release(is_new).await?;
-        if self.cluster.pinned_release().is_some() {
+        if is_new || self.cluster.asks_for_hardening || self.cluster.is_hardened() {
+            self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), HARDENED_LAYOUT.to_owned());
+        } else if self.cluster.pinned_release().is_some() {
             self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), PINNED_LAYOUT.to_owned());
         }
         let directory = temporary_directory()?;

@@ -158,6 +158,22 @@ async fn a_cluster_of_an_earlier_release_gets_pins_only_with_a_new_version_and_c
 }
 
 #[tokio::test]
+async fn a_new_cluster_is_hardened_and_an_older_one_only_on_request_and_for_good() {
+    let mut new = read_file(FILE);
+    new.resolve().await.unwrap();
+    assert!(new.cluster.is_hardened());
+    let mut stored = read_file(&format!("{FILE}options: {{Resolved: {{Layout: '1'}}}}"));
+    for (field, expected) in [("", false), ("  Hardened: true\n", true), ("", true)] {
+        let mut file = read_file(&format!("{FILE}{field}"));
+        super::update::inherit(&mut file, &stored).unwrap();
+        file.resolve().await.unwrap();
+        assert_eq!(file.cluster.is_hardened(), expected);
+        stored = file;
+    }
+    assert!(model::objects::cluster::check_change(&stored.cluster, &read_file(FILE).cluster).is_err());
+}
+
+#[tokio::test]
 async fn a_pool_with_its_own_version_keeps_its_template_when_the_clusters_version_changes() {
     let held = FILE.replace("{Size: 2}", "{Size: 2, Flavor: {Version: 1.34.3}}");
     for options in ["", "options: {Resolved: {Layout: '1'}}"] {

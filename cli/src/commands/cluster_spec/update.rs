@@ -126,6 +126,10 @@ impl ClusterUpdate {
                 "Access.From no longer includes {lost}, which loses its access; if that locks you out, correct the file and run `infrakit cluster login FILE --update-firewall`"
             ));
         }
+        if file.cluster.asks_for_hardening && !old.cluster.is_hardened() {
+            let items = String::from_iter(file.cluster.hardening().iter().map(|it| format!("\n  * {it}")));
+            report::note(&format!("Hardened: this cannot be undone. Afterwards:{items}"));
+        }
         let changes_hosts = file.plugin.files != old.plugin.files;
         for group in old.cluster.groups.iter().filter(|_| changes_hosts) {
             let members = members::of_group(client, group.as_str()).await?;

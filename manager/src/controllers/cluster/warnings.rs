@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::objects::cluster::Backups;
+use model::objects::cluster::{Backups, Cluster};
 use model::versions::VERSIONS;
 use model::{Millis, State, Timestamp};
 
@@ -13,7 +13,7 @@ use crate::controllers::status::Problem;
 const SIGHTING_DURATION: Millis = Millis::seconds(24 * 3600);
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
-type Warning = (&'static str, Problem);
+pub(super) type Warning = (&'static str, Problem);
 
 fn warning(condition: &'static str, message: impl Into<String>, next: &str) -> Warning {
     (condition, Problem { message: message.into(), next: next.to_owned() })
@@ -48,6 +48,14 @@ pub(super) fn of_backups(spec: Option<&Backups>, state: &State, now: Timestamp) 
         warning("BackupStorageShared", message, "infrakit cluster backups FILE")
     });
     missing.into_iter().chain(foreign).collect()
+}
+
+pub(super) fn of_hardening(cluster: &Cluster) -> Option<Warning> {
+    let message = format!(
+        "the cluster is not hardened; with `Hardened: true` in its file, {}",
+        cluster.hardening().join(", ")
+    );
+    (!cluster.is_hardened()).then(|| warning("NotHardened", message, "infrakit plan FILE"))
 }
 
 pub(super) fn of_version(kubernetes: &str, wall: Timestamp) -> Option<Warning> {

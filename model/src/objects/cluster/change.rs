@@ -109,6 +109,9 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
     if let Some(((field, was), (_, is))) = fields.find(|(was, is)| was != is) {
         return Err(FixedField { field, was, is });
     }
+    if old.is_hardened() && !new.is_hardened() {
+        return Err(FixedField { field: "Hardened", was: "true".to_owned(), is: "false".to_owned() });
+    }
     let shrinks_to_one = new.control_plane.size.min() == 1 && old.control_plane.size.min() > 1;
     let changes_key = new.access.ssh_keys != old.access.ssh_keys
         || new.resolved.get(Cluster::SSH_KEY) != old.resolved.get(Cluster::SSH_KEY);
