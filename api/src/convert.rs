@@ -194,6 +194,7 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
         incoming: slot.incoming,
         addresses: Vec::new(),
         zone: String::new(),
+        host_key: None,
     };
     let next = Next { group: &status.id, plugin: &template.instance.plugin, waits: &status.waits };
     pb::Group {

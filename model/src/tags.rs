@@ -46,6 +46,9 @@ pub const HAS_VOLUMES: &str = "infrakit.has-volumes";
 /// On the machines of a `cluster`: a [`ProtectionTag`](crate::state::ProtectionTag). It is no part of a template.
 pub const PROTECTION: &str = "infrakit.protection";
 
+/// On the machines of a `cluster`: the fingerprint of the SSH host key that the machine gets in its boot data. It is no part of a template.
+pub const HOST_KEY: &str = "infrakit.host-key";
+
 /// Set by a plugin on an instance that its provider refuses to delete, because a user has locked it there.
 pub const LOCKED: &str = "infrakit.locked";
 
@@ -70,7 +73,7 @@ pub struct Packed {
 }
 
 /// The tags that tell the members of a group apart.
-const OWN: [&str; 4] = [INTENT, SLOT, GENERATION, LOGICAL_ID];
+const OWN: [&str; 5] = [INTENT, SLOT, GENERATION, LOGICAL_ID, HOST_KEY];
 
 /// No text in UTF-8 has this byte.
 const END: u8 = 0xff;

@@ -9,7 +9,7 @@ use spi::{Class, Error, InstanceSpec};
 
 use super::Plugins;
 use super::joining::{seat_of, store_token, token_lifetime};
-use crate::boot::{programs, stub};
+use crate::boot::{host_key, programs, stub};
 use crate::world::Work;
 
 /// Every manager keeps the data of every booting machine in memory.
@@ -44,8 +44,9 @@ impl Plugins {
         if model::boot::runs_manager(&template.flavor.properties) {
             data.join_token = self.token_for(work, &state).await?.expose();
         }
-        let lasts = token_lifetime(work);
-        let change = BootChange::Issue { seat: seat_of(work)?, lasts, data: encode(&data)? };
+        let seat = seat_of(work)?;
+        host_key::assign(&state, &seat, spec, &mut data)?;
+        let change = BootChange::Issue { seat, lasts: token_lifetime(work), data: encode(&data)? };
         store_token(work, &state, Change::Boot { token: token.id(), change }).await
     }
 }

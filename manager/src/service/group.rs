@@ -19,6 +19,7 @@ use model::status::{SlotStatus, slots, status};
 use model::{Change, GroupId, GroupState, InstanceId, InstanceRef, ObjectKey, PluginName, Slot, State, tags};
 use prost::Message;
 use raft::Role;
+use spi::ssh_keys::Fingerprint;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -341,6 +342,10 @@ impl Service {
             if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
                 (slot.addresses, slot.zone) = (location.addresses, location.zone);
             }
+            let listed = assessment.and_then(|it| it.observed.seen(instance_in(group, status)?));
+            let host_key =
+                listed.and_then(|it| Fingerprint::from_tag(it.description.tags.get(tags::HOST_KEY)?));
+            slot.host_key = host_key.map(|it| it.to_string());
         }
         shown
     }

@@ -223,7 +223,7 @@ impl Cluster {
         let mut all = vec![
             "the ports between nodes are closed to everyone else",
             "only Access.From reaches the APIs",
-            "the SSH host keys of new machines are verified",
+            "every machine has a verified SSH host key",
         ];
         if self.is_kubernetes() {
             all.extend([

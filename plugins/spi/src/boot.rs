@@ -143,6 +143,9 @@ pub struct BootData {
     pub logical_id: String,
     /// The token with which the machine's manager joins, if it runs one.
     pub join_token: String,
+    /// The private SSH host key that the machine installs, or nothing.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub host_key: String,
 }
 
 impl BootData {

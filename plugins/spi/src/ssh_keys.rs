@@ -1,10 +1,14 @@
 //! Reads SSH keys as OpenSSH does, and names what is wrong with them.
 
+mod host;
+
 use std::fmt;
 
 use model::draft::decode_text_lossy;
 use ssh_key::Algorithm;
 use ssh_key::public::{Ed25519PublicKey, KeyData};
+
+pub use host::{Fingerprint, generate_host_key};
 
 /// How every public key begins in Base64, because of the length of its type's name.
 const KEY_START: &str = "AAAA";

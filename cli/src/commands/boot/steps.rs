@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kit::boot::{named_step, step_name, steps_of};
 use spi::boot::BootData;
+use template::shell_quote;
 use tokio::process::Command;
 use tokio::sync::watch;
 
@@ -30,7 +31,13 @@ const NOTIFY_FLAVORS: &str = r#"notify() { for it in "$INFRAKIT_BOOT_DIR"/report
 
 fn scripts_of(data: &BootData) -> Vec<String> {
     let steps = steps_of(&data.script).unwrap_or_else(|| vec![&data.script]);
-    let mut scripts = Vec::from_iter(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
+    let mut scripts = Vec::new();
+    // This comes first, so that an operator can log in whichever later step fails.
+    if !data.host_key.is_empty() {
+        let script = format!("key={}\n{}", shell_quote(&data.host_key), include_str!("host_key.sh"));
+        scripts.push(named_step("install the SSH host key", &script));
+    }
+    scripts.extend(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
     scripts.extend(data.settings.manager.as_ref().map(|it| manager::step(data, it)));
     let notify = format!(
         "{NOTIFY_FLAVORS}\nn=0; until notify finished; do [ $((n += 1)) -lt 100 ] || exit; sleep 2; done"

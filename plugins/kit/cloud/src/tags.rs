@@ -158,7 +158,7 @@ impl TagList {
 }
 
 /// The tags by which the managers recognize an instance, the most important first, each with its short name in a packed text.
-const IDENTITY: [(&str, &str); 7] = [
+const IDENTITY: [(&str, &str); 8] = [
     (tags::INTENT, "@i"),
     (tags::OWNER, "@o"),
     (tags::GROUP, "@g"),
@@ -166,6 +166,7 @@ const IDENTITY: [(&str, &str); 7] = [
     (tags::GENERATION, "@n"),
     (tags::CONFIG_HASH, "@h"),
     (tags::LOGICAL_ID, "@l"),
+    (tags::HOST_KEY, "@k"),
 ];
 /// A packed text begins with this word, which tells it from a description that someone wrote.
 const MARK: &str = "infrakit";
