@@ -9,6 +9,7 @@ const EXAMPLES: &[&str] = &[
     "cluster create prod.yaml",
     "cluster render prod.yaml",
     "cluster login prod.yaml",
+    "cluster trust prod.yaml 4711=SHA256:Nh0Me49Zh9fDw/VYUfq43IJmI1T+XrjiYONPND8GzaM",
     "cluster tunnel prod.yaml -L 8080:prod-general/0:80",
     "cluster update-credentials prod.yaml",
     "cluster backup prod.yaml",

@@ -28,6 +28,7 @@ mod session;
 pub(crate) mod shell;
 mod source;
 mod teardown;
+mod trust;
 mod upgrade;
 mod versions;
 
@@ -60,6 +61,11 @@ pub(crate) enum ClusterVerb {
     Render(Source),
     /// Get access to an existing cluster, with the provider's credentials and the SSH key
     Login(login::LoginArgs),
+    /// Accept SSH host keys that you have verified
+    ///
+    /// The commands verify a machine by the fingerprint in its tag. Use this command for a machine that InfraKit 0.5.0 has
+    /// created, or whose key you have replaced. It connects to nothing, and changes only your own configuration.
+    Trust(trust::TrustArgs),
     /// Forward local ports to a cluster's APIs and private nodes over SSH, until you press Ctrl-C
     Tunnel(shell::TunnelArgs),
     /// Give the managers your current credentials for the provider and the backups, without replacing a machine
@@ -119,6 +125,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Create(args) => Box::pin(create::run(args, global)).await,
         ClusterVerb::Render(source) => render(&source, global).await,
         ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,
+        ClusterVerb::Trust(args) => trust::run(args, global).await,
         ClusterVerb::Tunnel(args) => Box::pin(shell::tunnel(args)).await,
         ClusterVerb::UpdateCredentials(source) => Box::pin(login::update_credentials(&source, global)).await,
         ClusterVerb::Backup(source) => Box::pin(backups::take(&source, global)).await,

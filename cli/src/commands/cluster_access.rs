@@ -3,6 +3,7 @@
 pub(crate) mod connection;
 pub(super) mod docker;
 pub(super) mod home;
+pub(super) mod host_keys;
 pub(super) mod identities;
 pub(super) mod kubeconfig;
 pub(super) mod members;

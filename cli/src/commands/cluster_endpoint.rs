@@ -76,8 +76,10 @@ pub(crate) async fn load_balancer(client: &Client, name: &str) -> Option<String>
 pub(crate) async fn renew(client: &Client, name: &str, record: &Record) -> Result<Endpoint, Failure> {
     let (file, _) = stored(client, name).await?;
     let logins = file.logins_with(record.identities.clone());
-    let (is_kubernetes, machines) =
-        (file.cluster.is_kubernetes(), members::of_group(client, &file.control_plane()).await?);
+    let is_kubernetes = file.cluster.is_kubernetes();
+    let mut machines = members::of_group(client, &file.control_plane()).await?;
+    // Docker connects by SSH.
+    machines.sort_by_cached_key(|it| !is_kubernetes && !logins.knows_host_key(it));
     let mut candidates = Vec::new();
     if is_kubernetes && file.cluster.has_load_balancer {
         candidates
@@ -136,6 +138,16 @@ pub(crate) async fn renew_after_rollout(name: &str) {
     {
         let _ = new.update_kubeconfigs(name);
     }
+}
+
+/// The Docker context has a copy of its machine's accepted host keys.
+pub(crate) fn renew_at_next_use(name: &str) -> Result<(), Failure> {
+    let mut endpoint = Endpoint::load(name)?;
+    if endpoint.renewed_at == 0 {
+        return Ok(());
+    }
+    endpoint.renewed_at = endpoint.renewed_at.min(Timestamp::now().as_second() - RENEWAL_SECONDS);
+    endpoint.save(name)
 }
 
 impl Endpoint {

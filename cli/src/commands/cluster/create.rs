@@ -402,7 +402,7 @@ impl Creation {
     async fn boot_seed(&mut self) -> Result<(), Stop> {
         let Self { file, account, record, restore, until, steps } = self;
         let start = async {
-            let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
+            let mut seed = Seed::connect(file, account, record, *until, steps).await?;
             if seed.is_unusable().await? {
                 let failure = Failure::new(
                     "the first control-plane machine could no longer finish its boot, and was removed",
@@ -410,6 +410,7 @@ impl Creation {
                 .cause("its boot token had expired, or the upload of the cluster's state was cancelled");
                 return Err(Stop::Discard(failure.remedy("run this command again")));
             }
+            seed.verify_host_key().await?;
             seed.check_address()?;
             if let Some(restore) = restore {
                 let mut machines = account.machines().await?;

@@ -12,6 +12,7 @@ use model::{Description, GroupId, InstanceId, InstanceRef};
 use serde_json::json;
 use spi::Location;
 use spi::boot::{Architecture, BootData};
+use spi::ssh_keys::Fingerprint;
 use tokio::time::sleep;
 
 use super::account::{Account, Asset, POLL_INTERVAL};
@@ -19,7 +20,8 @@ use super::local_backup::LocalBackup;
 use super::seed::data_directory;
 use super::{program, repair};
 use crate::commands::boot::{HANDED_OVER, STATE_DIR};
-use crate::commands::cluster_access::home::cannot_use;
+use crate::commands::cluster_access::home::{self, Phase, Record, cannot_use};
+use crate::commands::cluster_access::host_keys;
 use crate::commands::cluster_access::ssh::Remote;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::progress::Steps;
@@ -71,6 +73,8 @@ pub(super) struct Seed<'a> {
     pub(super) machine: Description,
     remote: Remote,
     probe: Probe,
+    /// The key with which it has answered, until [`Seed::verify_host_key`] has stored that key.
+    unverified_key: Option<Fingerprint>,
     /// The old control-plane machines that a restore has kept.
     pub(super) retired: Vec<InstanceId>,
     /// The workers that survive a restore, and may hold volumes that are newer than its backup.
@@ -91,15 +95,19 @@ pub(super) async fn revoke(file: &ClusterFile, seed: &Description) -> Result<boo
 }
 
 impl<'a> Seed<'a> {
-    /// Waits until the seed has run its user data.
+    /// Waits until the seed has run its user data. Call [`Seed::verify_host_key`] next.
     pub(super) async fn connect(
         file: &'a ClusterFile,
         account: &Account,
-        id: &str,
+        record: &Record,
         until: Instant,
         steps: &mut Steps,
     ) -> Result<Self, Failure> {
         const STEP: &str = "waiting for SSH on the first machine";
+        let id = record.seed.as_str();
+        // The seed gets the key in its tag from this command, so until then it has a key of its own.
+        let has_unknown_key = record.phase == Phase::Seeded && !file.blueprint.features().hosts;
+        let mut key = None;
         let began = Instant::now();
         loop {
             let listed = account.machines().await;
@@ -113,11 +121,15 @@ impl<'a> Seed<'a> {
                     )));
                 }
                 Ok(None) => "the provider does not list the machine yet".to_owned(),
-                Ok(Some(it)) => match Self::ready(file, it.instance).await {
-                    Ok(seed) => return Ok(seed),
-                    Err(why) => why,
-                },
+                Ok(Some(it)) => {
+                    match Self::ready(file, it.instance, has_unknown_key.then_some(&mut key)).await {
+                        Ok(seed) => return Ok(seed),
+                        Err(why) => why,
+                    }
+                }
             };
+            // cloud-init may replace the keys after sshd has started.
+            key = key.filter(|_| !why.contains(host_keys::REFUSAL));
             if began.elapsed() > HINT_DELAY && why.contains("timed out") {
                 why += "; does the firewall, or Access.From, allow your address?";
             }
@@ -130,14 +142,34 @@ impl<'a> Seed<'a> {
         }
     }
 
-    /// The error says what is missing.
-    async fn ready(file: &'a ClusterFile, machine: Description) -> Result<Self, String> {
-        let remote = file.logins().remote(&machine, None).map_err(|it| it.cause)?;
-        let probe = call(&remote, "probe")
-            .await
-            .map(Probe)
-            .map_err(|it| it.cause.lines().last().unwrap_or_default().to_owned())?;
-        let seed = Self { file, machine, remote, probe, retired: Vec::new(), newer_holders: Vec::new() };
+    /// The error says what is missing. With `presented`, any host key is accepted, and remembered there for the next attempt.
+    async fn ready(
+        file: &'a ClusterFile,
+        machine: Description,
+        presented: Option<&mut Option<Fingerprint>>,
+    ) -> Result<Self, String> {
+        let explain = |it: Failure| match it.cause.contains(host_keys::REFUSAL) {
+            true => it.cause.replace('\n', " "),
+            false => it.cause.lines().last().unwrap_or_default().to_owned(),
+        };
+        let mut logins = file.logins();
+        if let Some(presented) = presented {
+            if presented.is_none() {
+                *presented = Some(logins.presented_host_key(&machine).await.map_err(explain)?);
+            }
+            logins.unverified_key = *presented;
+        }
+        let remote = logins.remote(&machine, None).map_err(|it| it.cause)?;
+        let probe = call(&remote, "probe").await.map(Probe).map_err(explain)?;
+        let seed = Self {
+            file,
+            machine,
+            remote,
+            probe,
+            unverified_key: logins.unverified_key,
+            retired: Vec::new(),
+            newer_holders: Vec::new(),
+        };
         if !seed.probe.has("token") {
             let state = seed.machine.state.filter(|it| it.status == model::RunStatus::Failed);
             return Err(state.map_or("it has not run its user data yet".to_owned(), |it| it.message));
@@ -152,6 +184,13 @@ impl<'a> Seed<'a> {
             ));
         }
         Ok(seed)
+    }
+
+    /// Stores the seed's host key, if the seed has shown its boot token through a connection with that key.
+    pub(super) async fn verify_host_key(&mut self) -> Result<(), Failure> {
+        let Some(key) = self.unverified_key.take() else { return Ok(()) };
+        self.authenticate().await?;
+        host_keys::confirm(&home::directory(&self.file.name)?, self.machine.id.as_str(), key)
     }
 
     /// Where the other machines reach it.
@@ -258,7 +297,6 @@ impl<'a> Seed<'a> {
         let Some(data) =
             boot.and_then(|it| serde_json::from_slice::<BootData>(it.data.as_ref()?.expose()).ok())
         else {
-            let _ = std::fs::remove_file(self.file.logins().known_hosts()?);
             return Err(Failure::new(format!(
                 "the machine at {} has no valid boot token, so the cluster's keys were not uploaded to it",
                 self.remote.login.address

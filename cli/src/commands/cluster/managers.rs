@@ -10,8 +10,10 @@ use tokio::time::timeout;
 use super::fencing::CONTACT_TIMEOUT;
 use super::session::{self, Session};
 use crate::commands::cluster_access::home::Record;
+use crate::commands::cluster_access::host_keys;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::stored;
+use crate::report::{self, Failure};
 
 /// The most members in one overview of a group.
 const PAGE_SIZE: u32 = 200;
@@ -61,7 +63,13 @@ impl ManagersView {
             match session::saved_client(record).await {
                 Some(client) => Self::read(&client, file).await,
                 None => {
-                    let session = Session::open(file, control_plane).await.ok()?;
+                    let warn_of_host_key = |it: &Failure| {
+                        if it.cause.contains(host_keys::REFUSAL) {
+                            report::warn(&format!("{}: {}", it.what, it.cause));
+                        }
+                    };
+                    let session =
+                        Session::open(file, control_plane).await.inspect_err(warn_of_host_key).ok()?;
                     Self::read(&session.client, file).await
                 }
             }

@@ -42,6 +42,22 @@ pub(crate) struct UpgradeArgs {
     yes: bool,
 }
 
+/// An unknown host key would stop the upgrade halfway. The error names all of them, with their fingerprints.
+async fn check_host_keys(file: &ClusterFile, client: &Client) -> Result<(), Failure> {
+    let logins = file.logins();
+    let mut refusals = Vec::new();
+    for machine in members::of_group(client, &file.control_plane()).await? {
+        if !logins.knows_host_key(&machine) {
+            refusals.extend(logins.remote(&machine, None)?.run(":").await.err());
+        }
+    }
+    let causes = Vec::from_iter(refusals.iter().map(|it| it.cause.as_str())).join("\n");
+    refusals.pop().map_or(Ok(()), |last| {
+        let what = "cannot log in to every control-plane machine, so nothing was changed".to_owned();
+        Err(Failure { what, ..last }.cause(causes))
+    })
+}
+
 /// A machine finishes its own upgrade, or undoes it, without this command.
 fn unfinished(failure: Failure) -> Failure {
     failure.remedy("a manager whose upgrade has begun finishes it by itself; run the command again to check it and to continue")
@@ -63,6 +79,7 @@ async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
     super::program::check_upgrade(&file, &applied, &client).await?;
     let mut needs_backup = backups::can_be_taken(&applied.cluster, &client).await? && !args.no_backup;
     check_no_downgrade(&settled_managers(&client, &file).await?, VERSION)?;
+    check_host_keys(&file, &client).await?;
     confirm(
         args.yes,
         &format!("This restarts the managers of cluster `{name}` one at a time, with InfraKit {VERSION}"),

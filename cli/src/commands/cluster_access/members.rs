@@ -1,21 +1,23 @@
 //! The machines of a cluster, as its managers know them.
 
 use api::Client;
-use model::tags::Tags;
+use model::tags::{self, Tags};
 use model::{Description, Opaque};
 use serde_json::json;
+use spi::ssh_keys::Fingerprint;
 
 use crate::report::Failure;
 
-/// The IDs and addresses of a group's members, the ready ones first. This works while the provider cannot be listed.
+/// The IDs, addresses and host keys of a group's members, the ready ones first. This works while the provider cannot be listed.
 pub(crate) async fn of_group(client: &Client, group: &str) -> Result<Vec<Description>, Failure> {
     let mut slots = diagnosis::reads::group(client, group).await?.slots;
     slots.retain(|it| !it.instance.is_empty());
     slots.sort_by_key(|it| it.state != "Ready");
+    let as_tag = |it: Fingerprint| (tags::HOST_KEY.to_owned(), it.to_tag());
     let members = slots.into_iter().map(|it| Description {
         id: it.instance.as_str().into(),
         logical_id: None,
-        tags: Tags::new(),
+        tags: Tags::from_iter(it.host_key.as_deref().and_then(Fingerprint::parse).map(as_tag)),
         properties: Some(Opaque::from_json(json!({"Addresses": it.addresses}).to_string())),
         state: None,
     });

@@ -12,7 +12,7 @@ use futures_util::stream::{self, LocalBoxStream, StreamExt, TryStreamExt};
 use model::Description;
 use spi::Location;
 use spi::boot::ADMIN_USER;
-use spi::ssh_keys::PublicKey;
+use spi::ssh_keys::{Fingerprint, PublicKey};
 use tempfile::NamedTempFile;
 use template::shell_quote;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,6 +20,7 @@ use tokio::process::{Child, Command};
 
 use super::connection::{Connection, NO_CONNECTION, cannot_start};
 use super::home::{self, cannot_use};
+use super::host_keys::{self, HostKeys};
 use crate::report::{self, Failure};
 
 /// The name of the machine in the generated configuration.
@@ -27,7 +28,8 @@ pub(super) const ALIAS: &str = "infrakit-machine";
 pub(super) const USER_CONFIG: &str = "Match all\nInclude ~/.ssh/config\n";
 /// These override the user's `Host *`, which still supplies an agent or a proxy.
 const OPTIONS: &str = "ConnectTimeout 8\nServerAliveInterval 10\nPreferredAuthentications publickey\nCheckHostIP no\n\
-    GlobalKnownHostsFile /dev/null\nUpdateHostKeys no\nForwardAgent no\nControlMaster no\nControlPersist no\nControlPath none\n\
+    StrictHostKeyChecking yes\nUserKnownHostsFile /dev/null\nGlobalKnownHostsFile /dev/null\nUpdateHostKeys no\n\
+    ForwardAgent no\nControlMaster no\nControlPersist no\nControlPath none\n\
     RemoteCommand none\nPermitLocalCommand no\nLogLevel ERROR\n";
 /// Ends the line before a command's output. The login shell may have printed anything before it.
 const OUTPUT_MARK: &str = "infrakit-output-follows";
@@ -46,6 +48,8 @@ pub(crate) struct Logins<'a> {
     pub(crate) blueprint: &'a dyn Blueprint,
     pub(crate) identities: Vec<PathBuf>,
     pub(crate) has_security_key: bool,
+    /// A further host key to accept. The caller must authenticate the machine before it sends a secret or believes an answer.
+    pub(crate) unverified_key: Option<Fingerprint>,
 }
 
 /// A path as an argument in `ssh_config`.
@@ -77,8 +81,27 @@ impl Logins<'_> {
         Ok(SshLogin { address, port: 22, user: ADMIN_USER.to_owned(), host_key: None, jump })
     }
 
-    pub(crate) fn known_hosts(&self) -> Result<PathBuf, Failure> {
-        Ok(home::directory(self.name)?.join("known_hosts"))
+    fn host_keys(&self, machine: &Description) -> Result<HostKeys, Failure> {
+        let mut keys = HostKeys::of(&home::directory(self.name)?, machine)?;
+        keys.accepted.extend(self.unverified_key);
+        Ok(keys)
+    }
+
+    /// Whether any host key is known for the machine.
+    pub(crate) fn knows_host_key(&self, machine: &Description) -> bool {
+        self.blueprint.login(self.cluster, machine).is_some_and(|it| it.host_key.is_some())
+            || self.host_keys(machine).is_ok_and(|it| !it.accepted.is_empty())
+    }
+
+    /// The host key that answers at a machine's address. This does not log in. Unlike `ssh-keyscan`, it uses the user's proxy.
+    pub(crate) async fn presented_host_key(&self, machine: &Description) -> Result<Fingerprint, Failure> {
+        let remote = self.remote(machine, None)?;
+        let refuse_all = format!("-oKnownHostsCommand={}", HostKeys::none(machine).command());
+        let mut ssh = remote.ssh(&["-T", "-oBatchMode=yes", "-oControlPath=none", &refuse_all]);
+        let child = ssh.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let messages = output_of(child.map_err(cannot_start)?).await.map_err(cannot_start)?.stderr;
+        host_keys::refused_in(&String::from_utf8_lossy(&messages))
+            .ok_or_else(|| remote.cannot_log_in(&messages))
     }
 
     /// The entries of `ssh_config` for a machine and its jump host.
@@ -102,11 +125,7 @@ impl Logins<'_> {
 
     fn entry(&self, alias: &str, login: &SshLogin, machine: &Description) -> Result<String, Failure> {
         let SshLogin { address, port, user, host_key, .. } = login;
-        // Providers reuse addresses, so a host key belongs to an instance.
-        let id = format!(
-            "instance-{}",
-            machine.id.as_str().to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "-")
-        );
+        let id = format!("instance-{}", host_keys::name_of(machine.id.as_str()));
         let mut text = format!(
             "Host {alias}\nHostName {address}\nPort {port}\nUser {user}\nHostKeyAlias {id}\n{OPTIONS}"
         );
@@ -115,14 +134,9 @@ impl Logins<'_> {
                 let key = PublicKey::parse(key)
                     .map_err(|_| Failure::new(format!("the SSH host key of {address} is not valid")))?;
                 let kind = key.host_key_algorithms();
-                format!(
-                    "StrictHostKeyChecking yes\nUserKnownHostsFile /dev/null\nHostKeyAlgorithms {kind}\nKnownHostsCommand /bin/echo {id} {key}\n"
-                )
+                format!("HostKeyAlgorithms {kind}\nKnownHostsCommand /bin/echo {id} {key}\n")
             }
-            None => format!(
-                "StrictHostKeyChecking accept-new\nUserKnownHostsFile {}\n",
-                quoted(&self.known_hosts()?)?
-            ),
+            None => self.host_keys(machine)?.options(),
         };
         // An agent with many keys would use up the server's attempts.
         for identity in &self.identities {
@@ -131,16 +145,27 @@ impl Logins<'_> {
         Ok(text)
     }
 
+    /// The callers that share a connection accept the same host keys, so none gets a server that it would have refused.
+    fn connection(&self, login: &SshLogin, machine: &Description) -> Result<Arc<Connection>, Failure> {
+        let SshLogin { address, port, user, host_key, jump } = login;
+        let through = jump.as_ref().map_or("", |it| &it.address);
+        let keys = match host_key {
+            Some(key) => key.clone(),
+            None => format!("{} {:?}", machine.id, self.host_keys(machine)?.accepted),
+        };
+        Connection::to(format!("{user} {address} {port} {through} {keys}"))
+    }
+
     pub(crate) fn remote(
         &self,
         machine: &Description,
         through: Option<&Description>,
     ) -> Result<Remote, Failure> {
         let login = self.login(machine, through)?;
-        let connection = Connection::to(destination(&login, machine))?;
+        let connection = self.connection(&login, machine)?;
         // The first value of an option counts.
         let mut text = format!("Host {ALIAS}\nControlPath {}\n", connection.socket.display());
-        let to_jump_host = |it: &SshLogin| Connection::to(destination(it, through.unwrap_or(machine)));
+        let to_jump_host = |it: &SshLogin| self.connection(it, through.unwrap_or(machine));
         let jump = login.jump.as_deref().map(to_jump_host).transpose()?;
         if let Some(jump) = &jump {
             text += &format!("Host {ALIAS}-jump\nControlPath {}\n", jump.socket.display());
@@ -168,13 +193,6 @@ impl Logins<'_> {
         }
         Err(last)
     }
-}
-
-/// What distinguishes the connections. Providers reuse addresses, so a machine without a declared key is known by its instance.
-fn destination(login: &SshLogin, machine: &Description) -> String {
-    let SshLogin { address, port, user, host_key, jump } = login;
-    let through = jump.as_ref().map_or("", |it| &it.address);
-    format!("{user} {address} {port} {through} {}", host_key.as_deref().unwrap_or(machine.id.as_str()))
 }
 
 /// One machine.
@@ -234,15 +252,18 @@ impl Remote {
     }
 
     fn cannot_log_in(&self, messages: &[u8]) -> Failure {
+        let cause = Some(last_lines(messages)).filter(|it| !it.is_empty());
         let remedy = match self.login.host_key {
             Some(_) => {
                 "check the host, its entry in Provider.Hosts, and what ~/.ssh/config sets for all hosts"
+            }
+            None if cause.as_ref().is_some_and(|it| it.contains(host_keys::REFUSAL)) => {
+                "compare the fingerprint with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the machine's console; if they differ, another server has answered"
             }
             None => {
                 "check Access.SSHKey; if Access.From lacks your address, add it and run `infrakit cluster login FILE --update-firewall`"
             }
         };
-        let cause = Some(last_lines(messages)).filter(|it| !it.is_empty());
         Failure::new(format!("cannot log in to {} by SSH", self.login.address))
             .cause(cause.unwrap_or_else(|| "the connection was closed".to_owned()))
             .remedy(remedy)

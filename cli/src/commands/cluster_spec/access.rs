@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use spi::ssh_keys::{AuthorizedKey, PublicKey, is_key_text};
 
 use super::file::ClusterFile;
+use crate::commands::cluster_access::home;
 use crate::commands::cluster_access::identities::{Identities, read_public_file};
 use crate::commands::cluster_access::ssh::{Logins, quoted};
 use crate::report::Failure;
@@ -81,8 +82,10 @@ impl ClusterFile {
                 .remedy("add a key of your own without those options; nothing was changed"));
         }
         self.find_identities(&keys).check()?;
-        let logins = self.logins();
-        logins.identities.iter().chain([&logins.known_hosts()?]).try_for_each(|it| quoted(it).map(drop))
+        self.identities()
+            .iter()
+            .chain([&home::directory(&self.name)?])
+            .try_for_each(|it| quoted(it).map(drop))
     }
 
     /// The files that `ssh` should try.
@@ -106,6 +109,7 @@ impl ClusterFile {
             blueprint: self.blueprint,
             identities,
             has_security_key: self.login_keys().iter().any(PublicKey::is_on_security_key),
+            unverified_key: None,
         }
     }
 }
