@@ -76,7 +76,7 @@ suite_clusters() {
 
 suite_first_run() {
     cluster_trials hetzner swarm 1+1 sold-out lost-overlay delete
-    cluster_trials hetzner swarm 1+1 own-ssh delete
+    cluster_trials hetzner swarm 1+1 own-ssh host-keys delete
     cluster_trials hetzner kubernetes 1+1 blocked-addresses delete
 }
 

@@ -7,6 +7,7 @@ import time
 from contextlib import contextmanager
 
 import data_events
+import host_keys
 from laptops import LAPTOP
 from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL
 from support import check, run, say, until
@@ -27,6 +28,16 @@ def laptop_with(program):
         shutil.move(current, installed)
 
 
+def confirm_host_keys(cluster):
+    """The release has stored the key of the seed, and has never connected to a worker."""
+    worker = cluster.servers(POOL)[0]
+    shell = ("infrakit", "--host", cluster.name, "ssh", cluster.member(worker), "true")
+    check(host_keys.entry(cluster, worker) in LAPTOP.show(*shell, succeeds=False), "the refusal does not name the worker's key")
+    others = cluster.servers(CONTROL_PLANE) if cluster.managers > 1 else []
+    LAPTOP.show("infrakit", "cluster", "trust", cluster.file, *(host_keys.entry(cluster, it) for it in (worker, *others)))
+    LAPTOP.show(*shell)
+
+
 def from_release(cluster, program):
     """The release creates the cluster and the databases start under it. `cluster upgrade` must then keep every machine."""
     cluster.delete()
@@ -34,6 +45,8 @@ def from_release(cluster, program):
         cluster.ensure()
         cluster.databases.ensure(data_events.CERTIFICATES, cluster.servers(CONTROL_PLANE)[-1])
     before = cluster.identities()
+    if cluster.provider != "ssh":
+        confirm_host_keys(cluster)
     LAPTOP.show("infrakit", "cluster", "upgrade", cluster.file, "--yes")
     for role in (ORDERS, data_events.CERTIFICATES):
         data_events.until_reported(cluster, role)
