@@ -268,11 +268,13 @@ impl Creation {
                 file.path
             ));
         }
+        let mut reconnected = Ok(());
         if restore.is_some() {
             let lineage = session.client.status().await?.lineage;
-            repair::reconnect_workers(file, &machines, &record.seed, lineage).await?;
+            reconnected = repair::reconnect_workers(file, &machines, &record.seed, lineage).await;
         }
         restore_steps::protect_again(file, &session, record).await?;
+        reconnected?;
         // The data is back, so a later restore is a new one.
         if record.restores.take().is_some() {
             record.enter(&file.name, Phase::Running)?;

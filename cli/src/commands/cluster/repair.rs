@@ -9,6 +9,7 @@ use template::shell_quote;
 
 use super::account::Asset;
 use super::local_backup::LocalBackup;
+use crate::commands::cluster_access::host_keys;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::report::{self, Failure};
 
@@ -90,7 +91,7 @@ pub(super) fn is_surviving_worker(file: &ClusterFile, machine: &Asset, lineage: 
 }
 
 /// Connects the surviving workers to the restored control plane, also those that are newer than the backup. `lineage` is that of the
-/// restored managers, whose own workers need no help.
+/// restored managers, whose own workers need no help. It fails for workers whose host keys the operator has yet to confirm.
 pub(super) async fn reconnect_workers(
     file: &ClusterFile,
     machines: &[Asset],
@@ -114,13 +115,26 @@ pub(super) async fn reconnect_workers(
         if reconnect(&worker.instance).await.is_err()
             && let Err(failure) = reconnect(&worker.instance).await
         {
+            if failure.cause.contains(host_keys::REFUSAL) && !logins.knows_host_key(&worker.instance) {
+                return Some(failure.cause);
+            }
             report::warn(&format!(
                 "cannot connect the worker {} to the restored cluster, so it may stay unhealthy: {}",
                 worker.instance.id, failure.cause
             ));
         }
+        None
     };
     let workers = machines.iter().filter(|it| is_surviving_worker(file, it, lineage));
-    stream::iter(workers).for_each_concurrent(MAX_CONCURRENT_LOGINS, reconnect_or_warn).await;
-    Ok(())
+    let results = stream::iter(workers).map(reconnect_or_warn).buffer_unordered(MAX_CONCURRENT_LOGINS);
+    let refusals: Vec<String> = results.filter_map(std::future::ready).collect().await;
+    if refusals.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        "cannot connect some workers to the restored cluster, because their SSH host keys are unknown",
+    )
+    .cause(refusals.join("\n"))
+    .remedy("confirm their keys before healing replaces these workers")
+    .exit(report::UNREACHABLE))
 }

@@ -23,6 +23,7 @@ use super::restore_steps::{self, Restore, is_own_seed};
 use super::source::Source;
 use super::{checks, newer_volumes, repair, seed, session, teardown};
 use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_access::host_keys;
 use crate::commands::cluster_spec::expand::SSH_KEY;
 use crate::commands::cluster_spec::file::{ClusterFile, ExistingGroup};
 use crate::commands::cluster_spec::update::inherit;
@@ -129,7 +130,10 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
     if start == Start::Fresh {
         file.prepare().await?;
         if record.id != id {
-            session::forget(&file.name, &mut record)?;
+            // The operator may have confirmed the keys of the old machines for this restore.
+            host_keys::keep_through(&home::directory(&file.name)?, || {
+                session::forget(&file.name, &mut record)
+            })?;
         }
         record.id = id.clone();
         if record.restores.is_none() || restore.active(&record).next().is_some() {

@@ -36,6 +36,17 @@ pub(crate) fn confirm(directory: &Path, instance: &str, key: Fingerprint) -> Res
     write_privately(&path, format!("{}{start}{key}\n", String::from_iter(others)))
 }
 
+/// Runs `clear`, which removes a cluster's directory, and puts the confirmed keys back.
+pub(crate) fn keep_through(
+    directory: &Path,
+    clear: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let path = directory.join(CONFIRMED);
+    let confirmed = home::read(&path)?;
+    clear()?;
+    write_privately(&path, confirmed)
+}
+
 /// The key that ssh has refused, if its messages are about that.
 pub(super) fn refused_in(messages: &str) -> Option<Fingerprint> {
     let (_, rest) = messages.rsplit_once(TRUST_COMMAND)?;
