@@ -58,6 +58,9 @@ impl Checker<'_> {
             Some(("docker" | "hetzner", _)) if !name.subtype().is_empty() => {
                 return self.findings.unchecked.push(name.to_string());
             }
+            Some(("digitalocean", _)) if name.subtype() == "firewall" => {
+                return self.findings.unchecked.push(name.to_string());
+            }
             Some((_, Some(check))) => check(&opaque, allocation),
             Some(("file", None)) => return,
             Some((_, None)) => return self.findings.unchecked.push(name.to_string()),

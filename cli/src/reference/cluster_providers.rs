@@ -9,7 +9,7 @@ What each plugin supports in a [cluster's file](../clusters.md). Every provider 
 **Nothing was run against a real account.** The test machines are containers with Debian 13, systemd and sshd. They run the real Docker, kubeadm, etcd and
 CoreDNS, but stand-ins for Flannel, the cloud controllers and the CSI drivers.
 
-| Plugin | Creates a network | Firewall | API load balancer | `Type` | `Image` | `Spot` | [Cloud controller](../cloud-controllers.md) | Whole clusters were created on |
+| Plugin | Creates a network | [Cloud firewall](../security.md#ports) | API load balancer | `Type` | `Image` | `Spot` | [Cloud controller](../cloud-controllers.md) | Whole clusters were created on |
 |---|---|---|---|---|---|---|---|---|
 ";
 
@@ -21,7 +21,9 @@ fn verification(plugin: &str) -> &'static str {
         }
         "docker" => "a real engine with cgroup v1; both orchestrators",
         "ssh" => "hosts with a real sshd; both orchestrators",
-        "digitalocean" => "a fake that DigitalOcean's schema and SDK check; Swarm",
+        "digitalocean" => {
+            "a fake that DigitalOcean's schema and SDK check, with enforced firewalls; both orchestrators"
+        }
         _ => "not run",
     }
 }

@@ -1,27 +1,35 @@
 //! DigitalOcean's part of a `cluster`.
 
 use blueprint::{
-    Blueprint, Cluster, Features, Layout, NodePool, Offer, PluginSettings, Price, TypeChoice, async_trait,
+    Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, FIREWALL, Features, Layout, NodePool, Offer,
+    PluginSettings, Price, TypeChoice, api_ports, async_trait, group_name,
 };
 use cloud::json::{strings, text};
 use cloud::{Api, Request};
-use serde_json::Value;
+use model::tags;
+use serde_json::{Map, Value, json};
 use spi::{Error, Setup};
 
-use crate::droplets::Droplets;
+use crate::droplets::{Droplets, TAGS};
+use crate::firewall_rules::{ALL_PORTS, EVERYWHERE, PROTOCOLS};
+use crate::firewalls::SUBTYPE;
 
-/// Droplets in an existing VPC, with the properties from the file.
+/// The firewall that only the control plane has.
+const API_FIREWALL: &str = "firewall-api";
+const SSH_PORT: u16 = 22;
+
+/// Droplets in an existing VPC, with the properties from the file, behind cloud firewalls.
 pub struct ClusterBlueprint;
 
 #[async_trait]
 impl Blueprint for ClusterBlueprint {
     fn features(&self) -> Features {
-        Features::default()
+        Features { firewall: true, ..Features::default() }
     }
 
     fn plugin(&self, _: &str, cluster: &Cluster) -> Result<PluginSettings, Error> {
         Ok(PluginSettings {
-            types: vec![cluster.provider.plugin.to_string()],
+            types: vec![cluster.provider.plugin.to_string(), firewall_type()],
             variables: crate::OPTIONS.iter().filter_map(|it| it.variable).map(str::to_owned).collect(),
             ..PluginSettings::default()
         })
@@ -65,9 +73,44 @@ impl Blueprint for ClusterBlueprint {
         })
     }
 
-    fn layout(&self, _: &str, cluster: &Cluster) -> Result<Layout, Error> {
-        Ok(Layout::in_existing_network(cluster))
+    fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
+        let mut layout = Layout::in_existing_network(cluster);
+        if cluster.is_hardened() {
+            layout.resources = self.firewalls(name, cluster)?;
+        }
+        Ok(layout)
     }
+
+    /// The rules name the Droplets by their tags. These cover successors and older machines, and not the rest of a shared VPC.
+    fn firewalls(&self, name: &str, cluster: &Cluster) -> Result<Map<String, Value>, Error> {
+        let nodes = TAGS.encode_one(CLUSTER_TAG, name)?;
+        let control_plane = TAGS.encode_one(tags::GROUP, &group_name(name, CONTROL_PLANE))?;
+        let between_nodes =
+            PROTOCOLS.map(|it| json!({"protocol": it, "ports": ALL_PORTS, "sources": {"tags": [nodes]}}));
+        let public = tcp_rules(&cluster.access.public_ports, &json!(EVERYWHERE));
+        let from: Value = cluster.access.from.iter().map(ToString::to_string).collect();
+        let operators = match cluster.access.from.is_empty() {
+            true => tcp_rules(&[SSH_PORT], &json!(EVERYWHERE)),
+            false => tcp_rules(&[&[SSH_PORT], api_ports(cluster)].concat(), &from),
+        };
+        Ok(Map::from_iter([
+            (FIREWALL.to_owned(), firewall(&nodes, &[between_nodes.to_vec(), public].concat())),
+            (API_FIREWALL.to_owned(), firewall(&control_plane, &operators)),
+        ]))
+    }
+}
+
+fn firewall_type() -> String {
+    format!("digitalocean/{SUBTYPE}")
+}
+
+fn firewall(droplet_tag: &str, rules: &[Value]) -> Value {
+    json!({"plugin": firewall_type(), "properties": {"droplet_tags": [droplet_tag], "inbound_rules": rules}})
+}
+
+fn tcp_rules(ports: &[u16], addresses: &Value) -> Vec<Value> {
+    let rule = |port: &u16| json!({"protocol": "tcp", "ports": port.to_string(), "sources": {"addresses": addresses}});
+    ports.iter().map(rule).collect()
 }
 
 fn connect(setup: &Setup) -> Result<Api, Error> {

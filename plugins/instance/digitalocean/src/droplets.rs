@@ -17,7 +17,7 @@ use crate::properties::{DropletProperties, Reference};
 
 const MAX_USER_DATA: usize = 64 << 10;
 /// The first spelling of a tag fixes its case for the whole account, so upper case is escaped.
-const TAGS: TagList = TagList {
+pub(crate) const TAGS: TagList = TagList {
     codec: Codec { allows: |c| matches!(c, 'a'..='z' | '0'..='9' | '_' | '-'), escape: '_', max_length: 255 },
     max_count: 50,
     doubles_colons: true,

@@ -1,9 +1,11 @@
-//! Droplets of DigitalOcean.
+//! Droplets and cloud firewalls of DigitalOcean.
 //!
 //! The API has no idempotency token, and names can repeat, so the plugin has class C.
 
 mod cluster;
 mod droplets;
+mod firewall_rules;
+mod firewalls;
 mod locked_key;
 mod properties;
 
@@ -30,7 +32,9 @@ pub const KIND: Kind = Kind {
     name: "digitalocean",
     summary: "creates Droplets at DigitalOcean",
     options: OPTIONS,
-    schema: cloud::schema::<properties::DropletProperties>("1.0.0"),
+    schema: cloud::schema::<properties::DropletProperties>("1.0.0").with_types(|| {
+        [(firewalls::SUBTYPE, spi::json_schema::<firewall_rules::FirewallProperties>())].into()
+    }),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 
@@ -65,5 +69,7 @@ fn connect(setup: &Setup) -> Result<Api, NotMade> {
 }
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    cloud::plugin(setup, &PROFILE, droplets::Droplets::new(connect(setup)?))
+    let (plugin, checks) =
+        cloud::plugin_and_preflight(setup, &PROFILE, droplets::Droplets::new(connect(setup)?))?;
+    firewalls::add_to(plugin, checks, connect(setup)?, setup)
 }

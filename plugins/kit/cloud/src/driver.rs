@@ -45,14 +45,7 @@ pub fn plugin_and_preflight(
     provider: impl Provider,
 ) -> Result<(Plugin, Arc<dyn Preflight>), NotMade> {
     let schedule = Schedule::new(setup, profile)?;
-    let fleet = Fleet::new(Box::new(provider), profile, kit::tags::namespace(setup)?, Listing::new(schedule));
-    let driver = Arc::new(Driver {
-        fleet: Arc::new(fleet),
-        creations: Arc::new(Creations::new()),
-        power_changes: Operations::default(),
-        verified: Memo::new(CACHE_TIME),
-        followed: Memo::new(CACHE_TIME),
-    });
+    let driver = Driver::new(setup, profile, schedule, provider)?;
     let mut plugin = schedule
         .declare(Plugin::default())
         .with_instances("", driver.clone())
@@ -71,6 +64,15 @@ pub fn plugin_and_preflight(
     Ok((if profile.has_console { plugin.with_logs() } else { plugin }, driver))
 }
 
+/// The driver of a further type of a plugin, such as firewalls. The plugin's class and listing lag must hold for that type too.
+pub fn further_type<P: Provider>(
+    setup: &Setup,
+    profile: &'static Profile,
+    provider: P,
+) -> Result<Arc<impl Instances + Preflight + use<P>>, NotMade> {
+    Driver::new(setup, profile, Schedule::new(setup, profile)?, provider)
+}
+
 struct Driver {
     fleet: Arc<Fleet>,
     creations: Arc<Creations>,
@@ -82,6 +84,23 @@ struct Driver {
 }
 
 impl Driver {
+    fn new(
+        setup: &Setup,
+        profile: &'static Profile,
+        schedule: Schedule,
+        provider: impl Provider,
+    ) -> Result<Arc<Self>, NotMade> {
+        let fleet =
+            Fleet::new(Box::new(provider), profile, kit::tags::namespace(setup)?, Listing::new(schedule));
+        Ok(Arc::new(Self {
+            fleet: Arc::new(fleet),
+            creations: Arc::new(Creations::new()),
+            power_changes: Operations::default(),
+            verified: Memo::new(CACHE_TIME),
+            followed: Memo::new(CACHE_TIME),
+        }))
+    }
+
     fn order(&self, spec: &InstanceSpec, call: &Call) -> Result<Order, Error> {
         let supported = self.fleet.profile.attachment_type;
         match (spec.attachments.iter().find(|it| Some(it.kind.as_str()) != supported), supported) {

@@ -30,7 +30,7 @@ pub mod tags;
 pub use api::{Api, download};
 pub use async_trait::async_trait;
 pub use deadline::{at_most, current as current_deadline, with_timeout, within};
-pub use driver::{plugin, plugin_and_preflight};
+pub use driver::{further_type, plugin, plugin_and_preflight};
 pub use errors::{Dialect, retryable, unless_missing};
 pub use machine::{Machine, Phase};
 pub use order::Order;
