@@ -106,11 +106,7 @@ impl Blueprint for ClusterBlueprint {
         add("root-key", "ssh-key", json!({}));
         if cluster.has_load_balancer {
             add(LOAD_BALANCER, "load-balancer", load_balancer(name, cluster)?);
-            layout.warnings.push(
-                "ControlPlane.LoadBalancer: Hetzner's firewalls do not cover load balancers, so the APIs are reachable from \
-                 the whole internet, regardless of Access.From; only their own authentication protects them"
-                    .to_owned(),
-            );
+            layout.warnings.extend(check_balancer_sources(cluster)?);
         }
         layout.resources.extend(self.firewalls(name, cluster)?);
         for pool in cluster.pools() {
@@ -147,6 +143,20 @@ fn check_size(cluster: &Cluster) -> Result<Option<String>, Error> {
     Ok(is_tight.then(|| {
         format!("Workers: {what}; leave room for one more server in each pool, or rollouts can stall")
     }))
+}
+
+/// Refuses a load balancer unless the file says that the APIs are public. Returns a warning for a cluster that is not hardened.
+fn check_balancer_sources(cluster: &Cluster) -> Result<Option<String>, Error> {
+    const FIELD: &str = "ControlPlane.LoadBalancer";
+    const WHAT: &str = "Hetzner's firewalls do not cover load balancers, so the APIs are reachable from the whole internet, \
+                        regardless of Access.From";
+    if cluster.access.from.iter().any(|it| it.addr().is_ipv4() && it.prefix_len() == 0) {
+        return Ok(None);
+    }
+    if cluster.is_hardened() {
+        return Err(wrong(FIELD, WHAT, "remove the field, or add 0.0.0.0/0 to Access.From to accept that"));
+    }
+    Ok(Some(format!("{FIELD}: {WHAT}; only their own authentication protects them")))
 }
 
 fn firewall(ports: &[u16], sources: &Value) -> Value {
