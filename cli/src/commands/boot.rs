@@ -3,6 +3,7 @@
 pub(super) mod address;
 pub(super) mod check;
 mod directory;
+pub(super) mod firewall;
 mod link;
 mod log;
 pub(super) mod manager;

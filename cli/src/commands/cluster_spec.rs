@@ -3,6 +3,7 @@
 mod access;
 pub(super) mod expand;
 pub(super) mod file;
+pub(super) mod host_firewall;
 mod identity;
 mod local_manifests;
 pub(super) mod offers;

@@ -3,7 +3,8 @@
 use api::{Fingerprint, JoinToken};
 use model::access::Secret;
 use model::boot::BootChange;
-use model::{Change, State, Template};
+use model::objects::cluster::{Cluster, is_cluster};
+use model::{Change, GroupId, State, Template};
 use spi::boot::{BootData, BootService};
 use spi::{Class, Error, InstanceSpec};
 
@@ -44,11 +45,23 @@ impl Plugins {
         if model::boot::runs_manager(&template.flavor.properties) {
             data.join_token = self.token_for(work, &state).await?.expose();
         }
+        if data.settings.firewall {
+            data.firewall_rules = firewall_rules(&state, &work.group, template)?;
+        }
         let seat = seat_of(work)?;
         host_key::assign(&state, &seat, spec, &mut data)?;
         let change = BootChange::Issue { seat, lasts: token_lifetime(work), data: encode(&data)? };
         store_token(work, &state, Change::Boot { token: token.id(), change }).await
     }
+}
+
+fn firewall_rules(state: &State, group: &GroupId, template: &Template) -> Result<String, Error> {
+    let clusters = state.objects.iter().filter(|(key, _)| is_cluster(key));
+    let cluster = clusters.map(|(_, it)| it.spec.read(Cluster::read)).find(|it| it.groups.contains(group));
+    let cluster = cluster.ok_or_else(|| {
+        Error::invalid("BootService.Firewall: the group is not a pool of a `cluster`; remove the property")
+    })?;
+    Ok(cluster.host_firewall_rules(model::boot::runs_manager(&template.flavor.properties)))
 }
 
 /// Returns the stub's token, which is not valid yet, and what the machine is to fetch with it.

@@ -4,6 +4,7 @@
 mod backups;
 mod capacity;
 mod change;
+mod host_firewall;
 mod image_source;
 mod pool;
 mod ranges;

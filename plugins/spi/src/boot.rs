@@ -28,6 +28,10 @@ pub struct BootService {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-infrakit-phrases" = true))]
     pub authorized_keys: Vec<String>,
+    /// Closes the ports of the `cluster` that the group belongs to with an nftables table, before the boot script runs. A `cluster` sets
+    /// this itself if its provider has no firewall.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub firewall: bool,
     /// Runs an InfraKit manager on each member, as the last boot step.
     pub manager: Option<ManagerSetup>,
 }
@@ -146,6 +150,9 @@ pub struct BootData {
     /// The private SSH host key that the machine installs, or nothing.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub host_key: String,
+    /// The nftables rules for `BootService.Firewall`, or nothing.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub firewall_rules: String,
 }
 
 impl BootData {

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::directory::{ADDRESS, Directory, MANAGERS, SCRIPT, cannot_use};
-use super::{address, manager};
+use super::{address, firewall, manager};
 use crate::report::Failure;
 
 /// For a named step. Another script may not be idempotent, so it runs again only if a reboot has interrupted it.
@@ -37,6 +37,7 @@ fn scripts_of(data: &BootData) -> Vec<String> {
         let script = format!("key={}\n{}", shell_quote(&data.host_key), include_str!("host_key.sh"));
         scripts.push(named_step("install the SSH host key", &script));
     }
+    scripts.extend((!data.firewall_rules.is_empty()).then(|| firewall::step(&data.firewall_rules)));
     scripts.extend(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
     scripts.extend(data.settings.manager.as_ref().map(|it| manager::step(data, it)));
     let notify = format!(

@@ -68,7 +68,11 @@ pub(super) async fn commit(
     if let Some(update) = &cluster {
         asked.confirm = Box::pin(update.prepare(&client, consent.yes)).await?;
     }
-    let code = finish(&client, &send(&client, &declared, &asked).await?, wait, global).await?;
+    let applied = send(&client, &declared, &asked).await?;
+    if let Some(update) = &cluster {
+        Box::pin(update.finish(&client)).await;
+    }
+    let code = finish(&client, &applied, wait, global).await?;
     if let Some(update) = cluster.filter(|_| wait.wait) {
         cluster_endpoint::renew_after_rollout(&update.file.name).await;
     }

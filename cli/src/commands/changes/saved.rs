@@ -108,13 +108,17 @@ pub(super) async fn commit(
         request.apply_set = apply_set;
     }
     (request.note, request.allow_data_loss) = (consent.note, consent.allow_data_loss);
-    if let Some(update) = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await? {
+    let cluster = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await?;
+    if let Some(update) = &cluster {
         // The managers refuse a plan of another revision, so nothing is prepared for it.
         if request.if_revisions.get(&update.file.apply_set()) == Some(&update.revision) {
             request.confirm = Box::pin(update.prepare(&client, consent.yes)).await?;
         }
     }
     let applied = apply(&client, &request).await?;
+    if let Some(update) = &cluster {
+        Box::pin(update.finish(&client)).await;
+    }
     Ok((client, applied))
 }
 

@@ -124,7 +124,10 @@ pub(super) async fn plan(file: &ClusterFile, declared: &Declared) -> String {
         format!("cluster `{}`: {orchestrator} on {}{location}\n{account}\n{table}\n", file.name, file.kind());
     if !cluster.access.from.is_empty() {
         let from = Vec::from_iter(cluster.access.from.iter().map(ToString::to_string));
-        text += &format!("\nThe firewall admits {} to SSH and the APIs.\n", from.join(", "));
+        let ports = if cluster.has_host_firewall() { "the APIs" } else { "SSH and the APIs" };
+        text += &format!("\nThe firewall admits {} to {ports}.\n", from.join(", "));
+    } else if file.blueprint.features().limits_sources() {
+        text += "\nWithout Access.From, the APIs are reached through SSH.\n";
     }
     text.extend(file.quote().await.map(|it| format!("\n{it}\n")));
     text

@@ -19,6 +19,7 @@ use crate::commands::changes::Declared;
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_backup::credentials;
 use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::host_firewall;
 use crate::commands::cluster_spec::update::stored;
 use crate::commands::{confirm, duration};
 use crate::global::Global;
@@ -267,6 +268,11 @@ impl Creation {
                 "the cluster differs from the file; run `infrakit apply {}` to change it",
                 file.path
             ));
+        }
+        if restore.is_some() && file.cluster.has_host_firewall() {
+            // The surviving workers may not admit the hosts that the file has now.
+            host_firewall::mark_pending(&session.client).await?;
+            host_firewall::complete_pending(file, &session.client).await;
         }
         let mut reconnected = Ok(());
         if restore.is_some() {

@@ -41,7 +41,7 @@ pub(crate) struct InitArgs {
     /// The cluster's name [default: the name of FILE without its suffix]
     #[arg(long)]
     name: Option<String>,
-    /// The address ranges that may reach SSH and the APIs (comma-separated) [default: your public address]
+    /// The address ranges that may reach the APIs, and SSH behind a provider's firewall (comma-separated) [default: your public address]
     #[arg(long, value_name = "RANGE", value_delimiter = ',')]
     from: Vec<String>,
     /// Without --from: the service that returns your public IPv4 address
@@ -81,9 +81,16 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
     check_target(&args.file, args.force)?;
     let blueprint = blueprint_of(&args.provider).map_err(Failure::usage)?;
     let has = blueprint.features();
-    if has.firewall && args.from.is_empty() {
-        args.from.push(format!("{}/32", own_address(&args.address_service).await?));
-    } else if !has.firewall && !args.from.is_empty() {
+    if has.limits_sources() && args.from.is_empty() {
+        match own_address(&args.address_service).await {
+            Ok(address) => args.from.push(format!("{address}/32")),
+            Err(failure) if has.requires_sources() => return Err(failure),
+            Err(failure) => crate::report::warn(&format!(
+                "{}, so the file has no Access.From, and the APIs are reached through SSH",
+                failure.what
+            )),
+        }
+    } else if !has.limits_sources() && !args.from.is_empty() {
         return Err(Failure::usage(format!(
             "--from: InfraKit creates no firewall on `{}`; omit --from",
             args.provider
@@ -216,7 +223,7 @@ fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> Stri
         format!("\n    Plugin: {plugin}{options}\n    {hint}\n    Properties: {properties}")
     };
     let from = format!("[{}]", Vec::from_iter(args.from.iter().map(|it| scalar(it))).join(", "));
-    let from = field("From", has.firewall.then_some(&from));
+    let from = field("From", (!args.from.is_empty()).then_some(&from));
     let usual = has.machine_types.iter().copied().filter(|it| !in_stock.iter().any(|cheap| cheap == it));
     let types = Vec::from_iter(in_stock.iter().map(String::as_str).chain(usual).map(scalar)).join(", ");
     let machine = field("Type", (!has.machine_types.is_empty()).then_some(&format!("[{types}]")));

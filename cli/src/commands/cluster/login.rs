@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use blueprint::{CLUSTER_TAG, FIREWALL};
 use clap::Args;
+use model::Description;
 use model::objects::cluster::BackupLocation;
 use model::objects::owned::COLLECTION_TAG;
 use model::tags::Tags;
@@ -16,6 +17,7 @@ use super::source::Source;
 use crate::commands::cluster_access::home::{self, Record};
 use crate::commands::cluster_backup::credentials;
 use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::host_firewall;
 use crate::commands::cluster_spec::update::{client_of, stored};
 use crate::global::Global;
 use crate::output;
@@ -27,7 +29,7 @@ const FIREWALL_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct LoginArgs {
     #[command(flatten)]
     source: Source,
-    /// First write the file's Access to the provider's firewall; use this if your address has changed
+    /// First write the file's Access to the firewall; use this if your address has changed
     #[arg(long)]
     update_firewall: bool,
 }
@@ -39,7 +41,10 @@ pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure>
     let assets = account.list().await?;
     session::check_account(&file, &record, &assets).await?;
     if args.update_firewall {
-        update_firewall(&file, &account, &assets).await?;
+        match file.blueprint.features().needs_host_firewall() {
+            true => update_host_firewall(&file, &account.control_plane_in(&assets)).await?,
+            false => update_firewall(&file, &account, &assets).await?,
+        }
         report::note(&format!(
             "updated the firewall; run `infrakit apply {}` to store the change",
             file.path
@@ -51,6 +56,23 @@ pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure>
     }
     let commands = session.save_all(&file, &mut record).await?;
     output::done(global.output, &format!("logged in to cluster `{}`; try:\n{commands}", file.name))
+}
+
+/// Takes only `Access.From` from the file, because only `apply` checks a changed list of hosts.
+async fn update_host_firewall(file: &ClusterFile, control_plane: &[Description]) -> Result<(), Failure> {
+    let session = Session::open(file, control_plane).await?;
+    let (mut applied, _) = stored(&session.client, &file.name).await?;
+    if !applied.cluster.has_host_firewall() {
+        return Err(Failure::new(format!("cluster `{}` has no firewall", file.name))
+            .remedy("add `Hardened: true` to its file, and apply it")
+            .exit(report::NOT_FOUND));
+    }
+    applied.cluster.access = file.cluster.access.clone();
+    // The paths of the keys are relative to the file.
+    applied.cluster.provider.files = file.cluster.provider.files.clone();
+    applied.path = file.path.clone();
+    host_firewall::mark_pending(&session.client).await?;
+    host_firewall::update(&applied, &session.client).await
 }
 
 /// The managers report the change as drift, and leave it until the next `apply`.

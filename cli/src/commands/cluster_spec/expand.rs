@@ -117,6 +117,9 @@ impl ClusterFile {
         } else if self.cluster.pinned_release().is_some() {
             self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), PINNED_LAYOUT.to_owned());
         }
+        if self.cluster.is_hardened() && self.blueprint.features().needs_host_firewall() {
+            self.cluster.resolved.insert(blueprint::Cluster::HOST_FIREWALL.to_owned(), true.to_string());
+        }
         let directory = temporary_directory()?;
         let setup = self.local_setup(directory.path())?;
         let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;
@@ -136,6 +139,7 @@ impl ClusterFile {
     /// A pure function of the file, of its manifests, of `Resolved` and of the existing groups.
     pub(crate) fn expand(&self) -> Result<Expansion, Failure> {
         self.check_policies()?;
+        self.check_access_is_enforced()?;
         let mut layout = self.blueprint.layout(&self.name, &self.cluster).map_err(|it| self.refused(it))?;
         let groups = Vec::from_iter(self.cluster.pools().map(|it| group_name(&self.name, &it.name)));
         let mut documents = vec![document("cluster", &self.name, self.properties.clone())];
@@ -177,7 +181,9 @@ impl ClusterFile {
             }
         }
         let from = &self.cluster.access.from;
-        if !from.is_empty() && from.iter().all(|it| !matches!(it.addr(), IpAddr::V4(it) if !it.is_private()))
+        if self.blueprint.features().firewall
+            && !from.is_empty()
+            && from.iter().all(|it| !matches!(it.addr(), IpAddr::V4(it) if !it.is_private()))
         {
             layout.warnings.push(
                 "Access.From has no public IPv4 range, so you will probably not reach the cluster".to_owned(),
@@ -194,6 +200,19 @@ impl ClusterFile {
             text: (format!("{}{RENDERED_SUFFIX}", self.path), text.into_bytes()),
             warnings: layout.warnings,
         })
+    }
+
+    /// In a network that InfraKit has not created, only a hardened cluster has a firewall.
+    fn check_access_is_enforced(&self) -> Result<(), Failure> {
+        let access = &self.cluster.access;
+        let field = if access.from.is_empty() { "PublicPorts" } else { "From" };
+        let is_set = !access.from.is_empty() || !access.public_ports.is_empty();
+        if !is_set || self.cluster.is_hardened() || self.blueprint.features().network {
+            return Ok(());
+        }
+        Err(self
+            .invalid(format!("Access.{field}: on `{}`, only a hardened cluster has a firewall", self.kind()))
+            .remedy("add `Hardened: true`, or remove the field; nothing was changed"))
     }
 
     /// A new pool takes the image of another pool, because the one in `Resolved` may be years old.
@@ -312,6 +331,7 @@ impl ClusterFile {
             "GPUs": pool.gpus,
             "BootService": {
                 "AuthorizedKeys": (!self.blueprint.features().hosts).then(|| Vec::from_iter(cluster.resolved[SSH_KEY].lines())),
+                "Firewall": cluster.has_host_firewall().then_some(true),
                 "Manager": is_control_plane.then(|| self.manager_setup()),
             },
         });

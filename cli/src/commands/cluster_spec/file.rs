@@ -125,8 +125,8 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
     check(
         "Access.From",
         !access.from.is_empty(),
-        false,
-        has.firewall.then_some("[203.0.113.0/24]"),
+        has.limits_sources(),
+        has.requires_sources().then_some("[203.0.113.0/24]"),
         OWN_FIREWALL,
     );
     check("Access.PublicPorts", !access.public_ports.is_empty(), has.firewall, None, OWN_FIREWALL);

@@ -47,7 +47,6 @@ async fn a_mistake_is_refused_with_its_field() {
         ("Size: 3", "Size: 3, Updating: {MaxSurge: x}", "f: ControlPlane.Updating.MaxSurge: `x` is not"),
         ("general", "control-plane", "reserved"),
         ("prod", "Prod.1", "not a valid name for a cluster"),
-        ("{SSHKey", "{From: [10.0.0.0/8], SSHKey", "Access.From: `digitalocean` does not support"),
         ("{SSHKey", "{From: [10.0.0.1/8], SSHKey", "did you mean 10.0.0.0/8"),
         ("AAAA}", "}", "Access.SSHKey"),
         ("digitalocean", "hetzner", "Access.From: `hetzner` needs"),
@@ -104,8 +103,28 @@ async fn sizes_and_other_pools_change_no_template() {
     assert!(before.specs.iter().zip(&after.specs).all(|(old, new)| old.template == new.template));
     assert_eq!(
         Vec::from_iter(after.objects.iter().map(|it| it.key.path())),
-        ["cluster/prod", "autoscaler/prod-general"]
+        ["cluster/prod", "resource/prod", "autoscaler/prod-general"]
     );
+}
+
+#[tokio::test]
+async fn only_a_hardened_cluster_gets_a_firewall_and_its_sources_are_in_no_template() {
+    const OLD: &str = "options: {Resolved: {Layout: '1'}}";
+    let has_host_firewall = |group: &model::GroupSpec| {
+        spi::boot::BootService::of(&group.template.flavor.properties).unwrap().unwrap().firewall
+    };
+    for (plugin, is_on_hosts) in [("digitalocean", false), ("google", true)] {
+        let file = FILE.replace("digitalocean", plugin);
+        let limited = file.replace("{SSHKey", "{From: [203.0.113.7], SSHKey");
+        let new = expand(&limited).await.unwrap();
+        assert!(new.specs.iter().all(|it| has_host_firewall(it) == is_on_hosts), "{plugin}");
+        assert_eq!(new.objects.len(), if is_on_hosts { 1 } else { 2 }, "{plugin}");
+        assert_eq!(new.specs, expand(&file).await.unwrap().specs);
+        let old = expand(&format!("{file}{OLD}")).await.unwrap();
+        assert!(old.objects.len() == 1 && !old.specs.iter().any(has_host_firewall), "{plugin}");
+        let error = expand(&format!("{limited}{OLD}")).await.unwrap_err();
+        assert!(error.contains("Access.From") && error.contains("only a hardened cluster"), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_ch
 
 use super::expand::SSH_KEY;
 use super::file::{ClusterFile, ExistingGroup};
+use super::host_firewall;
 use super::settings::PluginCredentials;
 use crate::commands::cluster_access::home::Record;
 use crate::commands::cluster_access::members;
@@ -57,6 +58,21 @@ pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), F
     file.cluster.resolved = old.cluster.resolved.clone();
     super::release::note_change(&old.cluster, &mut file.cluster);
     requirements(file, &old.cluster).map(drop)
+}
+
+impl ClusterFile {
+    /// What stops working when a cluster gets its first firewall.
+    fn access_changes_of_hardening(&self) -> Vec<&'static str> {
+        let has = self.blueprint.features();
+        let changes = [
+            (
+                self.cluster.access.from.is_empty(),
+                "Access.From is empty, so the APIs will be reachable only through SSH; add your address, or run `infrakit cluster login FILE` again afterwards",
+            ),
+            (has.firewall, "the new firewall closes every published port that is not in Access.PublicPorts"),
+        ];
+        changes.into_iter().filter(|(applies, _)| *applies && !has.network).map(|(_, text)| text).collect()
+    }
 }
 
 pub(crate) struct ClusterUpdate {
@@ -129,6 +145,7 @@ impl ClusterUpdate {
         if file.cluster.asks_for_hardening && !old.cluster.is_hardened() {
             let items = String::from_iter(file.cluster.hardening().iter().map(|it| format!("\n  * {it}")));
             report::note(&format!("Hardened: this cannot be undone. Afterwards:{items}"));
+            file.access_changes_of_hardening().iter().for_each(|it| report::warn(it));
         }
         let changes_hosts = file.plugin.files != old.plugin.files;
         for group in old.cluster.groups.iter().filter(|_| changes_hosts) {
@@ -170,6 +187,8 @@ impl ClusterUpdate {
                 Requirement::SshKeyChecked => self.adopt_ssh_key()?,
                 // That restarts the plugins, so it is done last.
                 Requirement::HostsDistributed => {}
+                // A refused change must leave the rules as they are, so the machines get them afterwards.
+                Requirement::FirewallUpdated => host_firewall::mark_pending(client).await?,
                 Requirement::BackupStorageChecked => self.check_backup_storage(client).await?,
                 Requirement::AccessKeyStored => credentials::store_access_key(client, backups).await?,
                 Requirement::BackupKeySaved => report::note(&credentials::save_key(client, name).await?),
@@ -187,6 +206,11 @@ impl ClusterUpdate {
         }
         let confirmed = required.into_iter().filter(|it| it.confirmed_by() != ConfirmedBy::State);
         Ok(confirmed.map(|it| it.code().to_owned()).collect())
+    }
+
+    /// Call it after the managers have stored the change.
+    pub(crate) async fn finish(&self, client: &Client) {
+        host_firewall::complete_pending(&self.file, client).await;
     }
 
     fn adopt_ssh_key(&self) -> Result<(), Failure> {

@@ -37,6 +37,8 @@ pub enum Requirement {
     AccessKeyStored,
     /// The backup key has been exported.
     BackupKeySaved,
+    /// The client gives the running machines the new rules of their own firewall.
+    FirewallUpdated,
 }
 
 /// Who can tell that a [`Requirement`] is met.
@@ -50,7 +52,7 @@ pub enum ConfirmedBy {
 }
 
 impl Requirement {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::SingleControlPlane,
         Self::RemoveBackupStorage,
         Self::SshKeyChecked,
@@ -58,6 +60,7 @@ impl Requirement {
         Self::BackupStorageChecked,
         Self::AccessKeyStored,
         Self::BackupKeySaved,
+        Self::FirewallUpdated,
     ];
 
     /// Its name in the API and in the log.
@@ -70,6 +73,7 @@ impl Requirement {
             Self::BackupStorageChecked => "backup-storage-checked",
             Self::AccessKeyStored => "access-key-stored",
             Self::BackupKeySaved => "backup-key-saved",
+            Self::FirewallUpdated => "firewall-updated",
         }
     }
 
@@ -80,7 +84,10 @@ impl Requirement {
     pub fn confirmed_by(self) -> ConfirmedBy {
         match self {
             Self::SingleControlPlane | Self::RemoveBackupStorage => ConfirmedBy::User,
-            Self::SshKeyChecked | Self::HostsDistributed | Self::BackupStorageChecked => ConfirmedBy::Client,
+            Self::SshKeyChecked
+            | Self::HostsDistributed
+            | Self::BackupStorageChecked
+            | Self::FirewallUpdated => ConfirmedBy::Client,
             Self::AccessKeyStored | Self::BackupKeySaved => ConfirmedBy::State,
         }
     }
@@ -99,6 +106,7 @@ impl Requirement {
             Self::BackupStorageChecked => "the new Backups.To has to be checked",
             Self::AccessKeyStored => "the bucket in Backups.To needs an access key, and none is stored",
             Self::BackupKeySaved => "no backup can be read without the backup key, which has not been saved",
+            Self::FirewallUpdated => "the firewalls of the running machines need the new addresses",
         }
     }
 }
@@ -125,6 +133,10 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
         Requirement::BackupStorageChecked => moves_backups && new.backup_storage().is_some(),
         Requirement::AccessKeyStored => moves_backups && has_bucket,
         Requirement::BackupKeySaved => moves_backups && new.backups.is_some(),
+        Requirement::FirewallUpdated => {
+            old.has_host_firewall()
+                && (new.access.from != old.access.from || new.node_ranges() != old.node_ranges())
+        }
     };
     Ok(Requirement::ALL.into_iter().filter(applies).collect())
 }

@@ -7,7 +7,7 @@ select_part() {
     local unit
     case $1 in
         boot)
-            units=(infrakit-boot infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*') packages=() links=
+            units=(infrakit-boot infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*' infrakit-firewall) packages=() links=
             paths=(/var/lib/infrakit{,-backups,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
                 /lib/systemd/system/infrakit{,-plugins}.service
                 /lib/systemd/system/infrakit-backup{.socket,@.service} /etc/systemd/system/sockets.target.wants/infrakit-backup.socket

@@ -144,7 +144,7 @@ pub struct Features {
     pub image: Option<&'static str>,
     /// It creates the machines' network.
     pub network: bool,
-    /// It enforces `Access.From`, which is then required, and `Access.PublicPorts`.
+    /// It has a firewall outside the machines, which enforces `Access.From` and `Access.PublicPorts`.
     pub firewall: bool,
     /// `ControlPlane.LoadBalancer`.
     pub load_balancer: bool,
@@ -154,6 +154,23 @@ pub struct Features {
     pub cloud_controller: bool,
     /// `Provider.Hosts`, which is then required. Such machines have a login already, and get no further user.
     pub hosts: bool,
+}
+
+impl Features {
+    /// Whether the machines of a hardened cluster close its ports themselves, because others may reach their network.
+    pub fn needs_host_firewall(&self) -> bool {
+        !self.firewall && !self.network
+    }
+
+    /// Whether it supports `Access.From`.
+    pub fn limits_sources(&self) -> bool {
+        self.firewall || self.needs_host_firewall()
+    }
+
+    /// Whether `Access.From` is required. In an existing network, a file without it leaves SSH open.
+    pub fn requires_sources(&self) -> bool {
+        self.firewall && self.network
+    }
 }
 
 /// How the provider's plugin runs, both on the operator's machine and beside the managers.
@@ -194,7 +211,7 @@ impl Layout {
             "no firewall is created: make sure that only ports 22, 6443 and 7701 are reachable from outside";
         Self {
             machines: cluster.pools().map(|it| (it.name.clone(), machines.clone())).collect(),
-            warnings: vec![warning.to_owned()],
+            warnings: Vec::from_iter((!cluster.is_hardened()).then(|| warning.to_owned())),
             ..Self::default()
         }
     }

@@ -1,0 +1,43 @@
+# shellcheck shell=sh disable=SC2154 # firewall.rs sets `rules`.
+set -eu
+export PATH="$PATH:/usr/sbin:/sbin"
+file=/var/lib/infrakit-boot/firewall.nft unit=/etc/systemd/system/infrakit-firewall.service
+
+install_firewall() {
+  command -v nft >/dev/null || apt_install --no-install-recommends nftables
+  nft=$(command -v nft)
+  # nftables.service flushes every table when it starts or reloads, so this unit follows it.
+  write_file $unit <<END
+[Unit]
+Description=Closes the cluster's ports to other addresses
+After=nftables.service
+PartOf=nftables.service
+ReloadPropagatedFrom=nftables.service
+Before=containerd.service docker.service kubelet.service infrakit.service
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=$nft -f $file
+ExecReload=$nft -f $file
+ExecStop=-$nft delete table inet infrakit
+[Install]
+WantedBy=multi-user.target
+END
+  # An update during the boot is newer than the boot data.
+  [ -e $file ] || printf %s "$rules" | write_file $file
+  # The unit's own error would be only in the journal.
+  nft -f $file
+  case ${INFRAKIT_ADDRESS:?this machine has no route to a manager} in *:*) set=nodes6 ;; *) set=nodes4 ;; esac
+  systemctl -q enable --now infrakit-firewall
+  nft get element inet infrakit $set "{ $INFRAKIT_ADDRESS }" >/dev/null 2>&1 || {
+    echo "the other nodes would block this machine's address, $INFRAKIT_ADDRESS; use a private network, set Provider.Network" \
+      "to the machines' range, or declare the address as the host's private_address" >&2
+    exit 78
+  }
+}
+
+update_firewall() {
+  [ -e "${file%/*}/token" ] || { echo "its boot has not begun" >&2; exit 1; }
+  printf %s "$rules" | write_file $file
+  [ ! -e $unit ] || nft -f $file
+}
