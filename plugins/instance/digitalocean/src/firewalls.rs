@@ -69,7 +69,8 @@ fn listed(firewall: Value) -> Machine {
         phase: Phase::Running,
         addresses: Vec::new(),
         zone: String::new(),
-        details: json!({"Name": firewall["name"], "Status": firewall["status"]}),
+        // The managers look for drift when these change.
+        details: json!({"Name": firewall["name"], "Status": firewall["status"], "Rules": effects(&firewall)}),
         raw: firewall,
     }
 }
