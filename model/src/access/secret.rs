@@ -173,9 +173,8 @@ mod tests {
     fn a_secret_that_was_cut_is_found_too() {
         let held = [(SecretName::new("db"), Secret::new(&b"a\"bcdefgh"[..]))];
         for (told, clean) in [
-            ("no: a\"bcd…", "no: [secret db]…"),
-            (r#"no: {"pw":"a\"bc…"#, r#"no: {"pw":"[secret db]…"#),
-            ("no: xyz…", "no: xyz…"),
+            ("refused: it is a\"bcd…", "refused: it [hidden]…"),
+            (r#"refused: it is a\"bcdefg…"#, "refused: it is [hidden]…"),
             ("no: a\"bcd", "no: a\"bcd"),
         ] {
             assert_eq!(redacted(told, &held), clean);

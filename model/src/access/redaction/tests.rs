@@ -44,7 +44,9 @@ fn a_secret_within_encoded_text_is_found_at_every_alignment() {
 fn a_long_part_of_a_secret_is_found_and_ordinary_text_stays() {
     let key = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7";
     for from in 0..key.len() - MIN_FRAGMENT {
-        assert_eq!(clean(key, &format!("<{}>", &key[from..from + MIN_FRAGMENT])), "<[secret db]>");
+        let margin = ".".repeat(ANCHOR);
+        let shown = clean(key, &format!("<{margin}{}{margin}>", &key[from..from + MIN_FRAGMENT]));
+        assert_eq!(shown.replace('.', ""), "<[secret db]>");
     }
     let ordinary = r"InsufficientInstanceCapacity: 100% of C:\temp & i-0123456789abcdef0, MIIEvQIB";
     assert_eq!(clean(key, ordinary), ordinary);
@@ -63,7 +65,7 @@ fn a_secret_is_found_after_a_plugin_has_joined_lines_or_cut_the_beginning() {
     for text in ["deploy hunter 7", "deploy | hunter\t7"] {
         assert_eq!(clean("deploy\nhunter\t7", text), "[secret db]");
     }
-    assert_eq!(clean("correct horse", "exec: …horse is wrong"), "exec: …[secret db] is wrong");
+    assert_eq!(clean("correct horse", "exec: …horse is the wrong one"), "exec: …[hidden] wrong one");
 }
 
 #[test]
@@ -74,4 +76,30 @@ fn a_secret_is_found_across_the_windows_of_a_long_text() {
             assert!(clean(value, &format!("{before}{written} é")) == format!("{before}[secret db] é"));
         }
     }
+}
+
+#[test]
+fn no_text_tells_whether_one_more_byte_of_a_secret_was_guessed() {
+    let secret = "https://example.test/services/Kx7Qp2Lm9Vb4Tz8Wd3Hs6";
+    // Only a guess that completes a block or the value can show, and the next one has to be a whole block.
+    for known in (1..secret.len() - 1).filter(|it| (it + 1) % ANCHOR != 0) {
+        let other = format!("{}#{}", &secret[..known], &secret[known + 1..]);
+        for from in 0..known {
+            let guess = &secret[from..=known];
+            for text in [format!("GET {guess} and so on"), format!("GET {guess}…")] {
+                assert_eq!(clean(secret, &text), clean(&other, &text), "{text}");
+            }
+        }
+    }
+    let other = secret.replace("s6", "s7");
+    assert_eq!(
+        clean(secret, "a …Hs6 and more text than is hidden"),
+        clean(&other, "a …Hs6 and more text than is hidden")
+    );
+}
+
+#[test]
+fn redacting_twice_hides_nothing_more() {
+    let once = clean(PASSWORD, "…the beginning was cut off, and so was the end of this long text…");
+    assert_eq!(clean(PASSWORD, &once), once);
 }
