@@ -33,6 +33,7 @@ pub mod external_grpc;
 pub mod fields;
 mod join_token;
 pub mod legacy;
+pub mod literals;
 pub mod local;
 mod objects;
 mod plan_file;

@@ -417,7 +417,7 @@ impl World for Plugins {
     }
 
     async fn boot_log(&self, member: &model::InstanceRef) -> Option<String> {
-        let read = async { Some(self.redact_log(self.logs(member, "").await.ok()?.text).await) };
+        let read = async { Some(self.redact_log(member, self.logs(member, "").await.ok()?.text).await) };
         self.boot_logs.excerpt(member, read).await
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::literals::{hide_in_message, hide_in_tag};
 use api::{Code, proto as pb};
 use model::redaction::Redactor;
 use model::tags::Tags;
@@ -25,8 +26,11 @@ impl Plugins {
         let instances = self.plugin(plugin, interface::INSTANCE).await?.client.instances(plugin.subtype());
         let mut listed = instances.describe(tags, true).await.map_err(|it| self.redact_error(it))?;
         for instance in &mut listed {
-            instance.tags =
-                instance.tags.iter().map(|(key, value)| (self.redact(key), self.redact(value))).collect();
+            instance.tags = instance
+                .tags
+                .iter()
+                .map(|(key, value)| (self.redact(key), hide_in_tag(key, self.redact(value))))
+                .collect();
             instance.state.iter_mut().for_each(|it| it.message = self.redact(&it.message));
         }
         Ok(listed)
@@ -48,8 +52,8 @@ impl Plugins {
         chunk.map_err(|it| self.redact_error(it))
     }
 
-    pub(crate) async fn redact_log(&self, text: String) -> String {
-        self.redact_with(self.redactor(), text).await
+    pub(crate) async fn redact_log(&self, member: &InstanceRef, text: String) -> String {
+        self.redact_with(self.redactor_of(member).await, text).await
     }
 
     /// Searching a full chunk in all its encodings takes too long for a thread that also serves requests.
@@ -57,7 +61,7 @@ impl Plugins {
         let permit = self.redacting.clone().acquire_owned().await;
         let redact = move || {
             let _permit = permit;
-            redactor.redacted(&text)
+            hide_in_message(&redactor.redacted(&text))
         };
         tokio::task::spawn_blocking(redact).await.unwrap_or_default()
     }

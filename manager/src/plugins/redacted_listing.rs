@@ -45,7 +45,7 @@ impl RedactedListing {
     /// None if the item has no secret.
     fn redact(&self, item: &Item) -> Option<Arc<Item>> {
         let state = item.state.as_deref()?;
-        let message = self.redactor.redacted(&state.message);
+        let message = api::literals::hide_in_message(&self.redactor.redacted(&state.message));
         let is_changed = message != state.message;
         is_changed.then(|| {
             Arc::new(Item {

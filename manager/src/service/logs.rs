@@ -47,16 +47,17 @@ impl Service {
             pb::LogsReply { instance: member.id.to_string(), more: chunk.more, ..Default::default() };
         if is_unfinished {
             reply.cursor = given.to_owned();
-            reply.unfinished = self.world.redact_log(chunk.text + CUT).await.trim_end_matches(CUT).to_owned();
+            reply.unfinished =
+                self.world.redact_log(member, chunk.text + CUT).await.trim_end_matches(CUT).to_owned();
         } else {
             reply.cursor = signed(key, member, &chunk.cursor);
-            reply.text = self.world.redact_log(chunk.text).await;
+            reply.text = self.world.redact_log(member, chunk.text).await;
         }
         Ok(reply)
     }
 }
 
-/// After this mark, the beginning of a secret is redacted too.
+/// Before this mark, what may be the beginning of a secret is hidden.
 const CUT: &str = "…";
 
 fn signed(key: &[u8], member: &InstanceRef, cursor: &str) -> String {
