@@ -9,6 +9,7 @@ pub(crate) mod edit;
 mod fields;
 pub(crate) mod history;
 pub(crate) mod manifests;
+pub(crate) mod masks;
 pub(crate) mod names;
 mod objects;
 mod planned;

@@ -6,6 +6,7 @@ use api::proto::objects_server::Objects;
 use api::{Code, Error, proto as pb};
 use model::command::Verb;
 use model::objects::{self, Target, reference};
+use model::redaction::HIDDEN;
 use model::state::ObjectState;
 use model::{Change, GroupState, ObjectKey, Role, State};
 use serde_json::Value;
@@ -87,7 +88,7 @@ impl Objects for Service {
             at_ms: it.at.0,
             by: it.by.0,
             note: it.note,
-            spec: (!brief).then(|| api::object_spec(&it.spec)),
+            spec: (!brief).then(|| documents::shown_object(&state, &it.spec)),
         });
         Ok(Response::new(pb::ObjectHistory { revisions: revisions.collect() }))
     }
@@ -188,7 +189,7 @@ impl Service {
         let mut uses: Vec<String> = object.spec.relations.uses.iter().map(|it| it.key.path()).collect();
         uses.dedup();
         pb::Object {
-            spec: Some(api::object_spec(&object.spec)),
+            spec: Some(documents::shown_object(state, &object.spec)),
             items: status
                 .iter()
                 .flat_map(|(_, it)| &it.items)
@@ -239,6 +240,7 @@ impl Service {
                 .into_iter()
                 .flat_map(|it| it.values_mut())
                 .for_each(|it| self.redact_strings(it));
+            api::literals::replace(&mut instance, &mut |_| Some(HIDDEN.to_owned()));
             instance.to_string()
         });
         let member = item.backend.as_ref().and_then(|it| {

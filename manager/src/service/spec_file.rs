@@ -12,7 +12,7 @@ use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
 use super::changes::documents::{self, shown_spec};
-use super::changes::{ChangeSet, confirmations};
+use super::changes::{ChangeSet, confirmations, masks};
 use super::object::key;
 use super::rollout::kept;
 use super::{Answered, Service, principal, role};
@@ -21,6 +21,8 @@ use super::{Answered, Service, principal, role};
 const MAX_PROBLEMS_IN_ERROR: usize = 10;
 /// A plan has no text diffs for further specs.
 const MAX_DIFF_BYTES: usize = 8 << 20;
+/// A group's spec has two sets of properties, and its other fields.
+const MAX_MASKED_BYTES: usize = 3 * model::GroupSpec::LARGEST;
 /// After this, a diff is completed coarsely.
 const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -103,6 +105,19 @@ impl SpecFiles for Service {
     async fn get_json(&self, request: Request<pb::GetSpecFileRequest>) -> Answered<pb::JsonDocument> {
         let (name, state) = (request.into_inner().name, self.read().await?.state);
         Ok(Response::new(pb::JsonDocument { json: stored(&state, &name)?.1.to_string() }))
+    }
+
+    async fn mask(&self, request: Request<pb::MaskRequest>) -> Answered<pb::JsonDocument> {
+        let json = request.into_inner().json;
+        let invalid = |cause: String| Error::new(Code::Invalid, "cannot read the spec").cause(cause);
+        if json.len() > MAX_MASKED_BYTES {
+            return Err(invalid(format!("it exceeds the limit of {MAX_MASKED_BYTES} bytes")).into());
+        }
+        super::queue::take_turn_if(json.len() > super::queue::SMALL_REQUEST).await?;
+        let state = self.read().await?.state;
+        let mut spec: Value = serde_json::from_str(&json).map_err(|it| invalid(it.to_string()))?;
+        masks::hide(&state, &mut spec);
+        Ok(Response::new(pb::JsonDocument { json: spec.to_string() }))
     }
 
     async fn diff(&self, request: Request<pb::DiffRequest>) -> Answered<pb::SpecDiff> {
@@ -219,7 +234,8 @@ fn diffs(state: &State, request: pb::ApplyObjectsRequest) -> Vec<pb::SpecDiff> {
     let groups = groups.map(|it| (format!("group/{}", it.id), api::written_spec(it)));
     let objects = request.objects.iter().map(|it| (it.name.clone(), api::object_document(it)));
     let mut bytes = 0;
-    let compare = |(name, after): (String, Value)| {
+    let compare = |(name, mut after): (String, Value)| {
+        masks::hide(state, &mut after);
         let (from, before) = stored(state, &name).ok().unzip();
         let diff = match bytes > MAX_DIFF_BYTES && before.as_ref() != Some(&after) {
             true => format!("(omitted: the diffs exceed the limit of {} MiB)\n", MAX_DIFF_BYTES >> 20),

@@ -1,8 +1,6 @@
 //! Shows the packed manifests in specs as the objects that they contain.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, RandomState};
-use std::sync::LazyLock;
 
 use api::fields::{Lists, differences};
 use kit::packed_manifest;
@@ -27,18 +25,6 @@ pub(crate) fn replace_packed(value: &mut Value, shown: fn(Vec<Value>) -> Value) 
             }
         }
     }
-}
-
-/// The objects for a diff. In place of each value of a Secret stands a digest that is valid only within this process, so that a
-/// change shows, but nobody can test guesses against the output.
-pub(crate) fn without_secret_values(mut objects: Vec<Value>) -> Value {
-    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    let secrets = objects.iter_mut().filter(|it| it["kind"] == "Secret").filter_map(Value::as_object_mut);
-    let maps = secrets.flatten().filter(|(field, _)| ["data", "stringData"].contains(&field.as_str()));
-    for value in maps.filter_map(|(_, it)| it.as_object_mut()).flat_map(|it| it.values_mut()) {
-        *value = format!("(hidden {:016x})", KEY.hash_one(value.to_string())).into();
-    }
-    objects.into()
 }
 
 /// A JSON text with the names of the objects in place of each packed manifest.
@@ -85,9 +71,7 @@ pub(super) fn changed_objects(before: &str, after: &str) -> Option<Vec<String>> 
 }
 
 fn changed_fields(old: &Value, new: &Value) -> Vec<String> {
-    // A plan often ends up in the log of a pipeline.
-    let shown =
-        |it: &Value| if new["kind"] == "Secret" { "(hidden)".to_owned() } else { excerpt(&it.to_string()) };
+    let shown = |it: &Value| excerpt(&it.to_string());
     let all = differences(old, new, Lists::ByPosition);
     let mut lines = Vec::from_iter(all.iter().take(MAX_SHOWN_FIELDS).map(|(path, before, after)| {
         match (before.map(shown), after.map(shown)) {
@@ -114,33 +98,12 @@ mod tests {
     }
 
     #[test]
-    fn a_diff_shows_that_a_secret_has_changed_but_not_its_values() {
-        let shown = |kind: &str, value: &str| {
-            without_secret_values(vec![
-                json!({"kind": kind, "data": {"a": value}, "stringData": {"b": value}}),
-            ])
-            .to_string()
-        };
-        assert!(!shown("Secret", "hunter2").contains("hunter2"));
-        assert_eq!(shown("Secret", "hunter2"), shown("Secret", "hunter2"));
-        assert_ne!(shown("Secret", "hunter2"), shown("Secret", "hunter3"));
-        assert!(shown("ConfigMap", "hunter2").contains("hunter2"));
-    }
-
-    #[test]
-    fn a_changed_manifest_is_shown_by_object_and_field_without_secret_values() {
+    fn a_changed_manifest_is_shown_by_object_and_field() {
         let before =
-            packed(&[("Pod", "gone", 1), ("Pod", "same", 1), ("Pod", "web", 1), ("Secret", "login", 1)]);
-        let after =
-            packed(&[("Secret", "login", 2), ("Pod", "new", 1), ("Pod", "same", 1), ("Pod", "web", 2)]);
-        let expected = [
-            "- Pod gone",
-            "+ Pod new",
-            "~ Pod web",
-            "    ~ a: 1 -> 2",
-            "~ Secret login",
-            "    ~ a: (hidden) -> (hidden)",
-        ];
+            packed(&[("Pod", "gone", 1), ("Pod", "same", 1), ("Pod", "web", 1), ("Role", "login", 1)]);
+        let after = packed(&[("Role", "login", 2), ("Pod", "new", 1), ("Pod", "same", 1), ("Pod", "web", 2)]);
+        let expected =
+            ["- Pod gone", "+ Pod new", "~ Pod web", "    ~ a: 1 -> 2", "~ Role login", "    ~ a: 1 -> 2"];
         assert_eq!(changed_objects(&before, &after).unwrap(), expected);
         let added = format!(r#"{{"Manifest":{}}}"#, packed(&[("Pod", "web", 1)]));
         assert_eq!(with_names(&added), r#"{"Manifest":["Pod web"]}"#);

@@ -15,7 +15,7 @@ use super::session::{self, Session};
 use super::source::Source;
 use super::teardown;
 use super::{backups, checks, growth, repair, seed};
-use crate::commands::changes::Declared;
+use crate::commands::changes::{Declared, masks};
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_backup::credentials;
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -263,7 +263,9 @@ impl Creation {
         let session = Session::open(file, &account.control_plane_in(&machines)).await?;
         steps.done(&format!("the first manager runs; see `{}`", session.save_context(file, record).await?));
         let (applied, _) = stored(&session.client, &file.name).await?;
-        if applied.properties != file.properties {
+        if masks::comparable(&session.client, file.properties.clone(), &applied.properties).await?
+            != applied.properties
+        {
             report::warn(&format!(
                 "the cluster differs from the file; run `infrakit apply {}` to change it",
                 file.path

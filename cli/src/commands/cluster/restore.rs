@@ -300,13 +300,13 @@ fn versions_of(state: &State, control_plane: &str) -> BTreeSet<String> {
     flavors.filter_map(|it| it["Properties"]["Version"].as_str().map(str::to_owned)).collect()
 }
 
-/// With these, the flavor checks the file as that of an existing cluster.
+/// With these, the flavor checks the file as that of an existing cluster. A manifest from the backup may refer to its literals.
 fn kubernetes_keys(file: &ClusterFile, state: &State) -> BTreeMap<String, String> {
     let prefix = format!("kubernetes.{}.", file.name);
-    let keys = state
-        .secrets
-        .iter()
-        .filter(|(name, _)| name.as_str().strip_prefix(&prefix).is_some_and(|it| it != "state"));
+    let keys = state.secrets.iter().filter(|(name, _)| {
+        name.as_str().starts_with(api::literals::SECRET_PREFIX)
+            || name.as_str().strip_prefix(&prefix).is_some_and(|it| it != "state")
+    });
     keys.map(|(name, it)| (name.to_string(), String::from_utf8_lossy(it.value.expose()).into_owned()))
         .collect()
 }

@@ -24,7 +24,7 @@ pub(crate) struct ClusterFile {
     /// By their names. Renewals may have updated their images since those were resolved.
     pub(crate) existing_groups: BTreeMap<String, ExistingGroup>,
     /// The objects of the add-ons whose `Manifest` is a path, by the add-ons' names.
-    pub(super) packed_manifests: BTreeMap<String, String>,
+    pub(super) packed_manifests: BTreeMap<String, Value>,
 }
 
 pub(crate) struct ExistingGroup {

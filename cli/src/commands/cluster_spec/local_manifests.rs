@@ -1,9 +1,12 @@
 //! Add-ons whose `Manifest` is a file or a folder. Their objects go into the control plane's spec, so no manager reads a path.
+//!
+//! The objects are packed. Those with a literal credential stand in a list after the packed ones, where the managers can hide it.
 
 use std::path::{Path, PathBuf};
 
 use kit::packed_manifest;
 use model::draft::manifest::{self, BUILD_KUSTOMIZATION, MAX_BYTES};
+use model::text::{Piece, Text};
 use model::{Opaque, Problems};
 use serde_json::Value;
 
@@ -28,6 +31,8 @@ enum ReadError {
     Empty(PathBuf),
     #[error("{} is larger than the limit of {} MiB", .0.display(), MAX_BYTES >> 20)]
     TooLarge(PathBuf),
+    #[error("{} has an object with both a literal credential and a placeholder, such as `secret://`", .0.display())]
+    Placeholder(PathBuf),
     #[error("{0}")]
     Invalid(Problems),
 }
@@ -42,6 +47,9 @@ impl ReadError {
                 "name a manifest, or a folder with .yaml, .yml or .json files; subfolders are not read"
             }
             Self::TooLarge(_) => "split it into several add-ons",
+            Self::Placeholder(_) => {
+                "move that object into the cluster's file, where placeholders are replaced"
+            }
             Self::Invalid(_) => "fix the manifest",
         }
     }
@@ -67,12 +75,18 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, ReadError> {
     Ok(files)
 }
 
-fn has_secret_values(object: &Value) -> bool {
-    let has_entries = |field: &str| object[field].as_object().is_some_and(|it| !it.is_empty());
-    object["kind"] == "Secret" && (has_entries("data") || has_entries("stringData"))
+/// The examples in a CRD are no credentials, and a CRD may be too large to stay unpacked.
+fn has_credential(object: &Value) -> bool {
+    object["kind"] != "CustomResourceDefinition" && api::literals::has_any(object)
 }
 
-fn read_packed(path: &Path) -> Result<String, ReadError> {
+fn has_placeholder(object: &Value) -> bool {
+    Text::parse(&object.to_string()).0.iter().any(|it| matches!(it, Piece::Placeholder(_)))
+}
+
+/// The value of the add-on's `Manifest` in the control plane's spec.
+fn read_packed(path: &Path) -> Result<Value, ReadError> {
+    let mut with_credentials = Vec::new();
     let too_large = || ReadError::TooLarge(path.to_owned());
     let mut objects = Vec::new();
     let mut remaining = MAX_BYTES;
@@ -82,27 +96,37 @@ fn read_packed(path: &Path) -> Result<String, ReadError> {
         remaining = remaining.checked_sub(bytes.len()).ok_or_else(too_large)?;
         let name = file.display().to_string();
         let own = manifest::read(&name, &bytes).map_err(ReadError::Invalid)?;
-        if own.iter().any(has_secret_values) {
-            report::warn(&format!(
-                "{name}: every viewer of the cluster can read its Secrets; move them into the cluster's file, with `secret://` values"
-            ));
+        let (sensitive, plain): (Vec<_>, Vec<_>) = own.into_iter().partition(has_credential);
+        if sensitive.iter().any(has_placeholder) {
+            return Err(ReadError::Placeholder(file));
         }
-        objects.extend(own);
+        with_credentials.extend(sensitive);
+        objects.extend(plain);
         if model::draft::decode_text_lossy(&bytes).contains("secret://") {
             report::warn(&format!(
                 "{name}: `secret://` is not replaced in a local manifest; to use a secret, put that object into the cluster's file"
             ));
         }
     }
-    if objects.is_empty() {
+    if objects.is_empty() && with_credentials.is_empty() {
         return Err(ReadError::Empty(path.to_owned()));
     }
-    packed_manifest::pack(objects).map_err(|_| too_large())
+    let packed = Value::from(packed_manifest::pack(objects).map_err(|_| too_large())?);
+    Ok(if with_credentials.is_empty() {
+        packed
+    } else {
+        std::iter::once(packed).chain(with_credentials).collect()
+    })
 }
 
-/// The text of an add-on's `Manifest`, in any letter case.
-fn manifest_of(add_on: &Value) -> Option<&str> {
-    add_on.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case("Manifest"))?.1.as_str()
+/// An add-on's `Manifest`, in any letter case.
+fn manifest_of(add_on: &Value) -> Option<&Value> {
+    Some(add_on.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case("Manifest"))?.1)
+}
+
+/// Whether it is a result of [`read_packed`].
+fn is_packed(manifest: &Value) -> bool {
+    manifest.get(0).unwrap_or(manifest).as_str().is_some_and(|it| it.starts_with(packed_manifest::PREFIX))
 }
 
 impl ClusterFile {
@@ -110,7 +134,7 @@ impl ClusterFile {
     pub(crate) fn local_add_ons(&self) -> Vec<(String, String)> {
         let all = self.cluster.add_ons.as_object().into_iter().flatten();
         let paths = all.filter_map(|(name, it)| {
-            Some((name, manifest_of(it).filter(|it| packed_manifest::is_path(it))?))
+            Some((name, manifest_of(it)?.as_str().filter(|it| packed_manifest::is_path(it))?))
         });
         paths.map(|(name, path)| (name.clone(), path.to_owned())).collect()
     }
@@ -157,13 +181,14 @@ impl ClusterFile {
     }
 
     fn check_packed_size(&self) -> Result<(), Failure> {
-        if self.packed_manifests.values().map(String::len).sum::<usize>() <= MAX_PACKED_BYTES {
+        let size = |manifest: &Value| manifest.to_string().len();
+        if self.packed_manifests.values().map(size).sum::<usize>() <= MAX_PACKED_BYTES {
             return Ok(());
         }
         let sizes = self
             .packed_manifests
             .iter()
-            .map(|(name, it)| format!("{name} has {} KiB", it.len().div_ceil(1024)));
+            .map(|(name, it)| format!("{name} has {} KiB", size(it).div_ceil(1024)));
         let failure = self.invalid(format!(
             "Kubernetes.AddOns: after compression, the local manifests exceed the limit of {} KiB: {}",
             MAX_PACKED_BYTES >> 10,
@@ -177,7 +202,7 @@ impl ClusterFile {
         let parts: Vec<Value> = serde_json::from_str(flavor.as_json()).unwrap_or_default();
         for (name, written) in self.local_add_ons() {
             let stored = parts.iter().find_map(|it| manifest_of(&it["Properties"]["AddOns"][&name]));
-            let Some(packed) = stored.filter(|it| it.starts_with(packed_manifest::PREFIX)) else { continue };
+            let Some(packed) = stored.filter(|it| is_packed(it)) else { continue };
             if !self.manifest_path(&name, &written).is_ok_and(|it| it.exists()) {
                 report::warn(&format!(
                     "{written} was not found, so the add-on `{name}` gets its manifest from the backup"
@@ -193,7 +218,7 @@ impl ClusterFile {
         for (name, packed) in &self.packed_manifests {
             if let Some(fields) = add_ons[name].as_object_mut() {
                 fields.retain(|key, _| !key.eq_ignore_ascii_case("Manifest"));
-                fields.insert("Manifest".to_owned(), packed.as_str().into());
+                fields.insert("Manifest".to_owned(), packed.clone());
             }
         }
         add_ons
@@ -261,6 +286,22 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn an_object_with_a_credential_is_not_packed() {
+        let secret =
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": {"a": "eA=="}});
+        let root = folder(&[("shop/a.json", &secret.to_string()), ("shop/b.json", &namespace("b"))]);
+        let stored = flavor_of(cluster(root.path(), "shop")).await;
+        let parts: Value = serde_json::from_str(stored.as_json()).unwrap();
+        let manifest = &parts[1]["Properties"]["AddOns"]["shop"]["Manifest"];
+        let packed = packed_manifest::unpack(manifest[0].as_str().unwrap()).unwrap().unwrap();
+        assert_eq!(Vec::from_iter(packed.iter().map(|it| &it["kind"])), ["Namespace"]);
+        assert_eq!(manifest[1], secret);
+        let mut restored = cluster(root.path(), "gone");
+        restored.take_missing_manifests(&stored);
+        assert_eq!(flavor_of(restored).await, stored);
+    }
+
     #[test]
     fn a_wrong_path_or_file_is_refused_with_its_cause() {
         let noise =
@@ -271,6 +312,10 @@ mod tests {
             ("chart/Chart.yaml", "name: a"),
             ("nested/below/a.yaml", &namespace("a")),
             ("bad/a.yaml", "---\n\nkind: Pod"),
+            (
+                "mixed.yaml",
+                "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {a: b, c: 'secret://c'}}",
+            ),
             ("noise.yaml", &namespace(&noise)),
             ("huge.yaml", &" ".repeat(MAX_BYTES + 1)),
         ]);
@@ -281,6 +326,7 @@ mod tests {
             ("chart", "is a Helm chart"),
             ("nested", "nested has no objects"),
             ("bad", "bad/a.yaml:3:1: the object has no valid apiVersion"),
+            ("mixed.yaml", "both a literal credential and a placeholder"),
             ("noise.yaml", "exceed the limit of 448 KiB: shop has"),
             ("huge.yaml", "larger than the limit of 16 MiB"),
             ("https://example.invalid/a.yaml", "this is a URL"),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api::literals::{hide_in_message, masks_in};
 use api::{Client, Code, proto as pb};
 use blueprint::Cluster;
 use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_change, is_cluster};
@@ -46,8 +47,17 @@ pub(crate) async fn client_of(name: &str, global: &Global) -> Result<Client, Fai
 
 /// The managers' own check, before the provider is called or anything is prepared.
 fn requirements(file: &ClusterFile, old: &Cluster) -> Result<BTreeSet<Requirement>, Failure> {
-    check_change(old, &file.cluster).map_err(|it| {
-        file.invalid(it.to_string()).remedy(
+    let mut old = old.clone();
+    // Only the managers can compare an option in which they hide a password.
+    for (key, stored) in &mut old.provider.options {
+        if let Some(own) =
+            file.cluster.provider.options.get(key).filter(|_| masks_in(stored).next().is_some())
+        {
+            stored.clone_from(own);
+        }
+    }
+    check_change(&old, &file.cluster).map_err(|it| {
+        file.invalid(hide_in_message(&it.to_string())).remedy(
             "set the field back to its old value, or create a cluster with another name; nothing was changed",
         )
     })

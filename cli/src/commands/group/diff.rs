@@ -11,8 +11,8 @@ use model::{ObjectKey, Revision};
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use crate::commands::changes::manifests::{replace_packed, without_secret_values};
-use crate::commands::changes::{Declared, Named, group_name, history, is_object, key, summaries};
+use crate::commands::changes::manifests::replace_packed;
+use crate::commands::changes::{Declared, Named, group_name, history, is_object, key, masks, summaries};
 use crate::commands::client;
 use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
 use crate::files::Reading;
@@ -66,7 +66,8 @@ pub(crate) async fn run(mut args: DiffArgs, global: &Global) -> Result<u8, Failu
         _ => with_files(&args, global).await?,
     };
     for spec in pairs.iter_mut().flat_map(|it| [&mut it.before.1, &mut it.after.1]) {
-        replace_packed(spec, without_secret_values);
+        masks::hide(spec);
+        replace_packed(spec, Value::Array);
     }
     let items: Vec<Value> = pairs.iter().map(Pair::as_json).collect();
     if !output::object(global.output, "Diff", json!({ "items": items }))? {
@@ -153,6 +154,7 @@ async fn with_files(args: &DiffArgs, global: &Global) -> Result<Vec<Pair>, Failu
                 Err(error) if error.code == Code::NotFound => ("not declared".to_owned(), Value::Null),
                 Err(error) => return Err(error.into()),
             };
+            let after = masks::comparable(&client, after, &before.1).await?;
             pairs.push(Pair { group, before, after: (file.clone(), after) });
         }
     }

@@ -7,6 +7,7 @@ use model::{GroupSpec, ObjectKey, Opaque, Revision, State};
 use prost::Message;
 use serde_json::Value;
 
+use super::masks;
 use super::set::Checked;
 use crate::service::queue;
 
@@ -22,11 +23,18 @@ pub(crate) fn shown_spec(state: &State, spec: &GroupSpec, revision: Revision) ->
         spec.template.instance.properties = Opaque::from_json("{}");
         spec.template.flavor.properties = Opaque::from_json("{}");
     }
+    for part in [&mut spec.template.instance, &mut spec.template.flavor] {
+        part.properties = masks::hidden(state, &part.properties);
+    }
     api::spec(&spec, revision)
 }
 
-pub(crate) fn of_object(spec: &ObjectSpec) -> Value {
-    api::object_document(&api::object_spec(spec))
+pub(crate) fn shown_object(state: &State, spec: &ObjectSpec) -> pb::ObjectSpec {
+    api::object_spec(&ObjectSpec { document: masks::hidden(state, &spec.document), ..spec.clone() })
+}
+
+fn of_object(state: &State, spec: &ObjectSpec) -> Value {
+    api::object_document(&shown_object(state, spec))
 }
 
 pub(crate) fn stored(state: &State, key: &ObjectKey) -> Option<(Revision, Value)> {
@@ -34,7 +42,7 @@ pub(crate) fn stored(state: &State, key: &ObjectKey) -> Option<(Revision, Value)
         Some(id) => state
             .group(&id)
             .map(|it| (it.revision, api::written_spec(shown_spec(state, &it.spec, it.revision)))),
-        None => state.objects.get(key).map(|it| (it.revision, of_object(&it.spec))),
+        None => state.objects.get(key).map(|it| (it.revision, of_object(state, &it.spec))),
     }
 }
 
@@ -55,10 +63,11 @@ pub(super) async fn changed_fields(state: &State, change: &Checked) -> Result<Ve
 
 fn changed_within(mut bytes: usize, state: &State, change: &Checked) -> Option<Vec<pb::FieldChange>> {
     let groups = change.groups.iter().filter_map(|it| it.spec.as_group());
-    let groups = groups.map(|it| (ObjectKey::group(&it.id), api::written_spec(api::spec(it, Revision(0)))));
+    let groups =
+        groups.map(|it| (ObjectKey::group(&it.id), api::written_spec(shown_spec(state, it, Revision(0)))));
     let mut fields = Vec::new();
     for (key, mut after) in
-        change.objects.iter().map(|it| (it.spec.key.clone(), of_object(&it.spec))).chain(groups)
+        change.objects.iter().map(|it| (it.spec.key.clone(), of_object(state, &it.spec))).chain(groups)
     {
         let Some(((_, mut before), (_, set))) = stored(state, &key).zip(state.declared(&key)) else {
             continue;

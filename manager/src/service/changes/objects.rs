@@ -55,6 +55,10 @@ fn confirmed_parts<'a>(state: &'a State, object: &'a ObjectState) -> impl Iterat
     object.records.keys().filter(is_confirmed).cloned()
 }
 
+fn hidden(lines: Vec<String>) -> Vec<String> {
+    lines.iter().map(|it| api::literals::hide_in_message(it)).collect()
+}
+
 /// An error travels in a header, whose size is limited.
 const MAX_LINES_IN_ERROR: usize = MAX_PROBLEMS / 10;
 
@@ -160,9 +164,9 @@ impl Service {
                 stored_revision: stored.map_or(0, |it| it.revision.0),
                 revision: 0,
                 unchanged: unchanged.is_some(),
-                actions: if unchanged.is_some() { Vec::new() } else { preview.actions.into_vec() },
+                actions: if unchanged.is_some() { Vec::new() } else { hidden(preview.actions.into_vec()) },
                 data_loss: preview.data_loss.into_vec(),
-                warnings: named(&warnings),
+                warnings: hidden(named(&warnings)),
                 name,
             });
         }

@@ -13,8 +13,9 @@ use model::{Actor, Answer, GroupId, RequestId, Spec, State};
 use raft::Published;
 
 use super::imports::Importer;
+use super::literal_secrets::{LiteralSecrets, has_hardened_cluster};
 use super::set::{ChangeSet, Checked};
-use super::{documents, losses, objects, prune, renames, saved, sizes, spelling};
+use super::{documents, losses, masks, objects, prune, renames, saved, sizes, spelling};
 use crate::budget;
 use crate::service::answers::{is_done, refused};
 use crate::service::{Service, queue};
@@ -26,6 +27,46 @@ impl Service {
         mut set: ChangeSet,
         asks_plugins: bool,
     ) -> Result<pb::ObjectsPlan, Error> {
+        let state = self.state_for_masks(&set).await?;
+        if asks_plugins {
+            masks::restore(&state, &mut set)?;
+        } else {
+            masks::restore_unchanged(&state, &mut set)?;
+        }
+        LiteralSecrets::of(&state).refer_in(&mut set)?;
+        self.plan_restored(set, asks_plugins).await.map_err(masks::hide_in_error)
+    }
+
+    pub(crate) async fn apply_changes(
+        &self,
+        mut set: ChangeSet,
+        by: &Actor,
+    ) -> Result<pb::ObjectsApplied, Error> {
+        let state = self.state_for_masks(&set).await?;
+        masks::restore(&state, &mut set)?;
+        let stores_literals = has_hardened_cluster(&set);
+        let apply = async {
+            if stores_literals {
+                self.store_literals(&set, by).await?;
+            }
+            LiteralSecrets::of(&self.replica.published().state).refer_in(&mut set)?;
+            self.apply_restored(set, by).await
+        };
+        let applied = Box::pin(apply).await;
+        if stores_literals {
+            self.remove_unused_literals(by).await;
+        }
+        applied.map_err(masks::hide_in_error)
+    }
+
+    /// A mask may come from a revision that a new leader has not applied yet, and finding its literal can be expensive.
+    async fn state_for_masks(&self, set: &ChangeSet) -> Result<Arc<State>, Error> {
+        let has_masks = set.json_texts().any(|it| api::literals::masks_in(it).next().is_some());
+        queue::take_turn_if(has_masks).await?;
+        Ok(if has_masks { self.read().await?.state } else { self.replica.published().state })
+    }
+
+    async fn plan_restored(&self, mut set: ChangeSet, asks_plugins: bool) -> Result<pb::ObjectsPlan, Error> {
         if asks_plugins {
             self.refresh_volumes_for(&set).await;
         }
@@ -40,6 +81,8 @@ impl Service {
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
         groups.planned.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
         for planned in &mut groups.planned {
+            // It may have restored literals, which a viewer must not read.
+            planned.resolved = planned.resolved.take().filter(|_| asks_plugins);
             planned.volumes = checked.endangered.volumes.shown(&planned.group);
             planned.data_loss +=
                 BTreeSet::from_iter(planned.volumes.iter().map(|it| &it.instance)).len() as u32;
@@ -52,11 +95,7 @@ impl Service {
         })
     }
 
-    pub(crate) async fn apply_changes(
-        &self,
-        mut set: ChangeSet,
-        by: &Actor,
-    ) -> Result<pb::ObjectsApplied, Error> {
+    async fn apply_restored(&self, mut set: ChangeSet, by: &Actor) -> Result<pb::ObjectsApplied, Error> {
         let id = api::request_id(&set.commit.request_id)?;
         self.refresh_volumes_for(&set).await;
         // The state machine checks all that a commit of groups depends on, so that needs no round trip to the other managers.

@@ -10,7 +10,7 @@ use model::objects::change::{ObjectDeclaration, PruneRequest};
 use model::objects::cluster::{ConfirmedBy, Requirement, is_cluster};
 use model::objects::takeover::Renames;
 use model::problem::excerpt;
-use model::{Change, GroupId, ObjectKey, Revision, State};
+use model::{Change, GroupId, ObjectKey, Opaque, Revision, State};
 use raft::Published;
 
 use crate::service::volumes::Losses;
@@ -82,6 +82,34 @@ impl ChangeSet {
             .flat_map(|it| &it.spec)
             .map(|it| ObjectKey::group(&GroupId::new(&it.id)));
         groups.chain(self.objects.iter().map(|it| it.spec.key.clone())).collect()
+    }
+
+    /// Each object's document, and each group's plugin properties.
+    pub(super) fn json_texts(&self) -> impl Iterator<Item = &str> {
+        let groups = self.commit.items.iter().flat_map(|it| &it.spec);
+        let parts = groups.flat_map(|it| it.instance.iter().chain(&it.flavor));
+        self.objects.iter().map(|it| it.spec.document.as_json()).chain(parts.map(|it| it.properties.as_str()))
+    }
+
+    /// Passes each of [those texts](Self::json_texts) to `rewrite`, which returns their replacement, if any.
+    pub(super) fn rewrite_json(
+        &mut self,
+        mut rewrite: impl FnMut(&ObjectKey, &str) -> Result<Option<String>, Error>,
+    ) -> Result<(), Error> {
+        for ObjectDeclaration { spec, .. } in &mut self.objects {
+            if let Some(json) = rewrite(&spec.key, spec.document.as_json())? {
+                spec.document = Opaque::from_json(json);
+            }
+        }
+        for spec in self.commit.items.iter_mut().flat_map(|it| &mut it.spec) {
+            let key = ObjectKey::group(&GroupId::new(&spec.id));
+            for part in spec.instance.iter_mut().chain(&mut spec.flavor) {
+                if let Some(json) = rewrite(&key, &part.properties)? {
+                    part.properties = json;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A plan lists what a change of a cluster requires, and only its apply has to meet that.

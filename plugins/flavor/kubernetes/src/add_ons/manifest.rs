@@ -98,10 +98,25 @@ fn without_quotes_of(text: &str, message: &str) -> String {
     Vec::from_iter(parts).join("`")
 }
 
+/// The objects of a cluster's local files are packed, except those with a credential.
+fn unpacked(items: Vec<Value>) -> Result<Vec<Value>, String> {
+    let mut objects = Vec::new();
+    for item in items {
+        match item.as_str().and_then(packed_manifest::unpack) {
+            Some(packed) => objects.extend(packed.map_err(|it| it.to_string())?),
+            None => objects.push(item),
+        }
+        if objects.len() > MAX_OBJECTS {
+            return Err(format!("the manifest has more than {MAX_OBJECTS} objects"));
+        }
+    }
+    Ok(objects)
+}
+
 fn documents(manifest: Manifest) -> Result<Vec<Value>, String> {
     let result = match manifest {
         Manifest::Downloaded(bytes) => draft::manifest::read("", &bytes),
-        Manifest::Inline(Value::Array(items)) => draft::manifest::of_list(items),
+        Manifest::Inline(Value::Array(items)) => draft::manifest::of_list(unpacked(items)?),
         Manifest::Inline(Value::String(text)) if packed_manifest::is_path(&text) => {
             return Err(
                 "Manifest has no objects, and can be a path only in `Kubernetes.AddOns` of a cluster's file"
