@@ -375,6 +375,7 @@ impl Cluster {
         let mut child = Command::new(program())
             .args(args)
             .env("INFRAKIT_HOST", self.addresses())
+            .env("XDG_CONFIG_HOME", self.path().join("config"))
             .env("INFRAKIT_PLUGINS_DIR", self.plugins_dir())
             .envs(environment.iter().copied())
             .stdin(Stdio::piped())

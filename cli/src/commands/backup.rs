@@ -27,8 +27,8 @@ pub(crate) struct BackupArgs {
     /// --export-key). A cluster has a backup key only after all its managers run 0.4.0 or later (feature
     /// level 3); until then, the command saves a new random key.
     ///
-    /// Without --key-file, the command uses the file backup.key in the same directory as BACKUP_FILE. If
-    /// backup.key does not exist, the command creates it with a new random key.
+    /// Without --key-file, the command uses the cluster's backup key, and saves it in
+    /// ~/.config/infrakit/backup-keys.
     ///
     /// With --check, the key file is only read.
     #[arg(long, value_name = "KEY_FILE")]
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
         return Ok(0);
     }
     // Checked first: a backup that cannot be encrypted is not taken.
-    let key = key::for_new_backup(&file, key_file.as_deref(), global).await?;
+    let key = key::for_new_backup(key_file.as_deref(), global).await?;
     let bytes = fetch(&client(global).await?).await?;
     let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;
@@ -95,7 +95,7 @@ pub(super) async fn fetch(client: &api::Client) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// Reads and decrypts a backup. Without `key_file`, the key is looked for next to the backup and in `data_dir`.
+/// Reads and decrypts a backup. Without `key_file`, the key is [looked for](key::find).
 pub(super) fn read(file: &Path, key_file: Option<&Path>, data_dir: &Path) -> Result<Backup, Failure> {
     let (head, sealed) = read_sealed(file)?;
     open(file, &sealed, &key::find(&head, file, key_file, Some(data_dir))?)

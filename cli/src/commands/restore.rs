@@ -20,8 +20,8 @@ pub(crate) struct RestoreArgs {
     pub(crate) file: PathBuf,
     /// File that holds the key with which the backup was encrypted
     ///
-    /// By default, the command looks for backup.key in the same directory as BACKUP_FILE, and then for
-    /// cluster-backup.key in --data-dir.
+    /// By default, the command looks in ~/.config/infrakit/backup-keys, then for backup.key in the same directory as
+    /// BACKUP_FILE, and then for cluster-backup.key in --data-dir.
     #[arg(long, value_name = "KEY_FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// Data directory to create for the new manager

@@ -354,8 +354,10 @@ async fn all_managers_use_one_backup_key_that_is_not_among_the_backups() {
     };
     // A directory of an earlier release, which has a key of its own.
     std::fs::create_dir(&dirs[2]).expect("a directory");
-    let manual = text(&dirs[2].join("manual"));
-    cluster.expect(0, &format!("backup {manual}"));
+    let old_key = |dir: &std::path::Path| {
+        spi::write_atomically(&dir.join("backup.key"), "ab".repeat(32), 0o600).expect("a file");
+    };
+    old_key(&dirs[2]);
     let mut backups = Vec::new();
     for (manager, dir) in [(0, &dirs[0]), (1, &dirs[1]), (1, &dirs[2])] {
         cluster.set_manager_arguments(&["--backup-dir", &text(dir)]);
@@ -368,8 +370,8 @@ async fn all_managers_use_one_backup_key_that_is_not_among_the_backups() {
     let doctor = || String::from_utf8_lossy(&cluster.run(&["doctor"], b"").stdout).into_owned();
     until("doctor warns", async || Some(()).filter(|()| doctor().contains("--export-key"))).await;
 
-    // A manual backup brings a key of its own, which periodic backups must not switch to.
-    cluster.expect(0, &format!("backup {}", text(&dirs[0].join("manual"))));
+    // A manual backup of an earlier release brings a key of its own, which periodic backups must not switch to.
+    old_key(&dirs[0]);
     assert!(!doctor().contains("`m1` has its backup key in the same directory"));
 
     let key = text(&cluster.path().join("exported.key"));
@@ -385,4 +387,21 @@ async fn all_managers_use_one_backup_key_that_is_not_among_the_backups() {
     let other = text(&dirs[2].join("backup.key"));
     let (_, error) = cluster.expect(65, &format!("backup --check {} --key-file {other}", backups[0]));
     assert!(error.contains(&format!("needs the backup key {id}")), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manual_backup_opens_without_its_cluster_only_where_its_key_was_saved() {
+    let mut cluster = Cluster::of(1).await;
+    let share = cluster.path().join("share");
+    std::fs::create_dir(&share).expect("a directory");
+    let file = text(&share.join("cluster.backup"));
+    let [own, other] = ["own", "other"].map(|it| text(&cluster.path().join(it)));
+    let succeeds = |cluster: &Cluster, home: &str, words: &[&str]| {
+        cluster.run_in(&[("XDG_CONFIG_HOME", home)], words, b"").status.success()
+    };
+    assert!(succeeds(&cluster, &own, &["backup", &file]));
+    assert_eq!(std::fs::read_dir(&share).expect("it is there").count(), 1);
+    cluster.kill(0);
+    assert!(succeeds(&cluster, &own, &["backup", "--check", &file]));
+    assert!(!succeeds(&cluster, &other, &["backup", "--check", &file]));
 }

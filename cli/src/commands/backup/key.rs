@@ -1,6 +1,7 @@
 //! Finds the key of a backup, and exports the cluster's backup key.
 
-use std::path::Path;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::{Code, proto as pb};
@@ -8,6 +9,7 @@ use manager::backup::{KEY_COPY, KEY_FILE, key, save_key};
 use raft::{Head, Key};
 
 use crate::commands::client;
+use crate::contexts;
 use crate::global::Global;
 use crate::report::{self, Failure, INVALID_FILE};
 
@@ -19,13 +21,28 @@ pub(crate) fn load(path: &Path, may_create: bool) -> Result<Key, Failure> {
     })
 }
 
-/// The key of an existing backup: in the named file, or else next to the backup or in a manager's data directory.
+/// Where this machine keeps backup keys. A file's name ends with `-KEY_ID.key`.
+pub(crate) fn directory() -> Result<PathBuf, Failure> {
+    Ok(contexts::config_dir()?.join("backup-keys"))
+}
+
+fn saved(id: &str) -> Option<Key> {
+    let files = std::fs::read_dir(directory().ok()?).ok()?.flatten().map(|it| it.path());
+    let named = files.filter(|it| it.to_string_lossy().ends_with(&format!("-{id}.key")));
+    named.filter_map(|it| load(&it, false).ok()).find(|it| it.id() == id)
+}
+
+/// The key of an existing backup: in the named file, or else in [`directory`] or in a manager's data directory. Releases before 0.6.0
+/// have put it next to the backup.
 pub(super) fn find(
     head: &Head,
     backup: &Path,
     named: Option<&Path>,
     data_dir: Option<&Path>,
 ) -> Result<Key, Failure> {
+    if let Some(key) = saved(&head.key_id).filter(|_| named.is_none()) {
+        return Ok(key);
+    }
     let first = named.map_or_else(|| backup.with_file_name(KEY_FILE), Path::to_owned);
     let loaded = load(&first, false);
     let needed = &head.key_id;
@@ -40,7 +57,8 @@ pub(super) fn find(
         );
         match loaded {
             Ok(other) => failure.cause(format!("{} contains a different key, {}", first.display(), other.id())).exit(INVALID_FILE),
-            Err(error) => failure.cause(error.cause),
+            Err(error) if named.is_some() => failure.cause(error.cause),
+            Err(error) => failure.cause(format!("this machine has not saved that key, and {}", error.cause)),
         }
     })
 }
@@ -71,24 +89,26 @@ pub(super) async fn export(path: &Path, global: &Global) -> Result<Key, Failure>
 }
 
 /// The key for a backup that is about to be taken.
-pub(super) async fn for_new_backup(
-    backup: &Path,
-    named: Option<&Path>,
-    global: &Global,
-) -> Result<Key, Failure> {
-    match named {
-        Some(path) if path.exists() => load(path, false),
-        Some(path) if client(global).await?.status().await?.level >= 3 => export(path, global).await,
-        Some(path) => load(path, true),
-        // Scripts rely on this default. The key is not the cluster's, which would open all other backups too.
-        None => {
-            let beside = backup.with_file_name(KEY_FILE);
-            let key = load(&beside, true)?;
-            report::note(&format!(
-                "the key is next to the backup, in {}; use --key-file to store it elsewhere",
-                beside.display()
-            ));
-            Ok(key)
-        }
+pub(super) async fn for_new_backup(named: Option<&Path>, global: &Global) -> Result<Key, Failure> {
+    if let Some(path) = named.filter(|it| it.exists()) {
+        return load(path, false);
     }
+    let client = client(global).await?;
+    let status = client.status().await?;
+    let has_key = status.level >= 3;
+    if let Some(path) = named {
+        return if has_key { export(path, global).await } else { load(path, true) };
+    }
+    // This does not count as an export, so `doctor` still asks for a copy. The home directory of a pipeline may not last.
+    let key = if has_key { fetch(&client, false).await? } else { Key::draw() };
+    let directory = directory()?;
+    let path = directory.join(format!("{}-{}.key", model::ClusterId::new(&status.cluster).short(), key.id()));
+    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+    created.and_then(|()| save_key(&path, &key)).map_err(|error| {
+        Failure::new(format!("cannot save the backup key in {}", directory.display()))
+            .cause(error.to_string())
+            .remedy("name another place with --key-file; nothing was changed")
+    })?;
+    report::note(&format!("a restore needs the key in {}; keep a copy away from the backup", path.display()));
+    Ok(key)
 }

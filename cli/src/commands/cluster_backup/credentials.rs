@@ -7,10 +7,9 @@ use model::objects::cluster::{BackupLocation, Backups};
 
 use super::local::Durability;
 use super::store::{AccessKey, Store};
-use crate::commands::backup::key::fetch;
+use crate::commands::backup::key::{self, fetch};
 use crate::commands::cluster_access::home::{cannot_use, create_directory};
 use crate::commands::request_id;
-use crate::contexts;
 use crate::report::{self, Failure};
 
 /// Not AWS's own variables, or the cluster would silently get its operator's credentials.
@@ -66,7 +65,7 @@ pub(crate) async fn store_access_key(client: &Client, spec: Option<&Backups>) ->
 
 /// It is outside the cluster's directory, because backups outlive `cluster delete`.
 pub(crate) fn key_path(cluster: &str, key_id: &str) -> Result<PathBuf, Failure> {
-    Ok(contexts::config_dir()?.join("backup-keys").join(format!("{cluster}-{key_id}.key")))
+    Ok(key::directory()?.join(format!("{cluster}-{key_id}.key")))
 }
 
 /// Saves the cluster's backup key on this machine. Returns the sentence that tells the operator.

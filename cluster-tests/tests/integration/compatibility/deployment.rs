@@ -22,6 +22,7 @@ impl Cli {
             .args(line.split(' '))
             .current_dir(&self.dir)
             .env("INFRAKIT_HOST", &self.hosts)
+            .env("XDG_CONFIG_HOME", self.dir.join("config"))
             .env("INFRAKIT_HOME", self.dir.join("home"))
             .env("INFRAKIT_PLUGINS_DIR", self.dir.join("plugins"))
             .stdin(Stdio::null())
