@@ -1,6 +1,7 @@
 //! `infrakit ui`: opens the dashboard with a one-time login link.
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use super::{client, duration, managers};
+use crate::contexts::{config_dir, write_privately};
 use crate::global::Global;
 use crate::output::{self, rfc3339};
 use crate::report::{self, Failure};
@@ -63,7 +65,12 @@ pub(crate) async fn run(args: UiArgs, global: &Global) -> Result<u8, Failure> {
         "If the browser warns about the certificate, import the ca.pem that `infrakit context export DIR` writes.",
     );
     if !args.no_open && std::io::stdout().is_terminal() {
-        open_browser(&url);
+        // Every local user can read a program's arguments, so the browser gets the link from a private file.
+        let page = config_dir().map(|it| it.join("dashboard-login.html"));
+        match page.and_then(|it| write_privately(&it, redirect_to(&url)).map(|()| it)) {
+            Ok(page) => open_browser(&page),
+            Err(failure) => report::warn(&format!("{}; open the link yourself", failure.what)),
+        }
     }
     Ok(0)
 }
@@ -93,12 +100,19 @@ async fn best_address(given: &api::Addresses, advertised: &[String]) -> String {
     candidates.get(first).copied().unwrap_or_default().to_owned()
 }
 
+fn redirect_to(url: &str) -> String {
+    let url = url.replace('&', "&amp;").replace('"', "&quot;");
+    format!(
+        "<!doctype html>\n<meta http-equiv=\"refresh\" content=\"0; url={url}\">\n<a href=\"{url}\">Open the dashboard</a>\n"
+    )
+}
+
 /// The link has been printed, so it does not matter if there is no browser.
-fn open_browser(url: &str) {
+fn open_browser(page: &Path) {
     let default = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     let program = std::env::var_os("BROWSER").filter(|it| !it.is_empty()).unwrap_or_else(|| default.into());
     let _ = Command::new(program)
-        .arg(url)
+        .arg(page)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
