@@ -166,3 +166,19 @@ pub(crate) fn warn(text: &str) {
 pub(crate) fn note(text: &str) {
     eprintln!("{}", escape::line(text));
 }
+
+/// A path as one word of a command that a message suggests. It has quotes only if a shell needs them.
+pub(crate) fn argument(path: impl std::fmt::Display) -> String {
+    let path = path.to_string();
+    let is_plain = path.chars().all(|it| it.is_alphanumeric() || "_-./:@+,".contains(it));
+    if is_plain && !path.is_empty() { path } else { template::shell_quote(&path) }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_suggested_command_quotes_only_a_path_that_needs_it() {
+        assert_eq!(super::argument("../prod.yaml"), "../prod.yaml");
+        assert_eq!(super::argument("my $prod.yaml"), "'my $prod.yaml'");
+    }
+}

@@ -7,6 +7,7 @@ pub(super) mod host_firewall;
 mod identity;
 mod local_manifests;
 pub(super) mod offers;
+mod plain_text;
 pub(crate) mod providers;
 mod release;
 pub(super) mod settings;

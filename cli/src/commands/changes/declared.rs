@@ -170,7 +170,8 @@ impl Declared {
             if PlanFile::is_meant(bytes) {
                 return Err(Failure::new(format!("{name} is a saved plan, not a spec file"))
                     .remedy(format!(
-                        "apply the plan with `infrakit apply --plan {name}`; nothing was changed"
+                        "apply the plan with `infrakit apply --plan {}`; nothing was changed",
+                        report::argument(name)
                     ))
                     .exit(report::INVALID_FILE));
             }

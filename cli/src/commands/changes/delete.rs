@@ -52,7 +52,7 @@ pub(crate) async fn run(args: DeleteArgs, global: &Global) -> Result<u8, Failure
             "{} declares a cluster, which this command cannot delete",
             file.path
         ))
-        .remedy(format!("run `infrakit cluster delete {}`; nothing was changed", file.path))
+        .remedy(format!("run `infrakit cluster delete {}`; nothing was changed", file.argument()))
         .exit(report::REFUSED));
     }
     let (client, mut keys) = (client(global).await?, Vec::new());

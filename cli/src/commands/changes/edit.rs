@@ -72,8 +72,9 @@ pub(crate) async fn run(args: EditArgs, global: &Global) -> Result<u8, Failure> 
     let result = edit.until_applied(&path, original.clone()).await;
     if result.is_err() && std::fs::read(&path).is_ok_and(|it| it != original.as_bytes()) {
         report::note(&format!(
-            "your edit is saved in {0}; compare it with `infrakit diff {0}`",
-            path.display()
+            "your edit is saved in {}; compare it with `infrakit diff {}`",
+            path.display(),
+            report::argument(path.display())
         ));
     } else {
         std::fs::remove_file(&path).ok();

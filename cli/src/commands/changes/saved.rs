@@ -12,7 +12,7 @@ use crate::commands::{client, request_id};
 use crate::global::{Format, Global};
 use crate::input::{decode, read_file_within};
 use crate::output;
-use crate::report::{Failure, REFUSED};
+use crate::report::{self, Failure, REFUSED};
 
 /// What a plan has said already.
 pub(super) const ALREADY_SAID: [&str; 9] = [
@@ -73,7 +73,8 @@ impl Out {
         spi::write_atomically(out, &plan, 0o600)
             .map_err(|error| Failure::new(format!("cannot write {name}")).cause(error.to_string()))?;
         if !matches!(global.output, Format::Json | Format::Yaml) {
-            output::line(&format!("plan saved to {name}; apply it with `infrakit apply --plan {name}`"))?;
+            let argument = report::argument(&name);
+            output::line(&format!("plan saved to {name}; apply it with `infrakit apply --plan {argument}`"))?;
         }
         Ok(())
     }

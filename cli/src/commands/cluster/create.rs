@@ -136,7 +136,7 @@ impl Start {
                 return Err(Failure::new(format!("a restore of cluster `{}` is unfinished", file.name))
                     .remedy(format!(
                         "run `infrakit cluster restore {}` again; nothing was changed",
-                        file.path
+                        file.argument()
                     ))
                     .exit(report::CONFLICT));
             }
@@ -156,7 +156,8 @@ impl Start {
             Phase::HandingOver | Phase::Running if has_managers => Self::Continue,
             _ if assets.is_empty() => Self::Fresh,
             _ => {
-                let ClusterFile { name, path, .. } = file;
+                let name = &file.name;
+                let path = file.argument();
                 return Err(Failure::new(format!("a cluster named `{name}` exists, at least in part"))
                     .cause(format!("the provider lists {}", summary(assets)))
                     .remedy(format!(
@@ -268,7 +269,7 @@ impl Creation {
         {
             report::warn(&format!(
                 "the cluster differs from the file; run `infrakit apply {}` to change it",
-                file.path
+                file.argument()
             ));
         }
         if restore.is_some() && file.cluster.has_host_firewall() {
@@ -322,7 +323,8 @@ impl Creation {
                 // The restore has succeeded, and a script that repeated it would destroy the new control plane.
                 Err(failure) if restore.is_some() => report::warn(&format!(
                     "cannot back up the restored cluster, so the latest backup may have other data: {}; repair the storage, and run `infrakit cluster backup {}`",
-                    failure.cause, file.path
+                    failure.cause,
+                    file.argument()
                 )),
                 Err(failure) => return Err(failure),
             }
@@ -468,18 +470,18 @@ impl Creation {
             return format!(
                 "the old control plane is untouched; run this command again to continue, or give the restore up with `infrakit cluster \
                  login {}`, and delete its new machine, if any, at the provider",
-                self.file.path
+                self.file.argument()
             );
         }
         if self.restore.is_some() && self.record.restores.is_none() {
             return format!(
                 "the data is restored; `infrakit cluster create {}` waits for the remaining machines",
-                self.file.path
+                self.file.argument()
             );
         }
         format!(
             "run this command again to continue, or remove everything with `infrakit cluster delete {}`",
-            self.file.path
+            self.file.argument()
         )
     }
 

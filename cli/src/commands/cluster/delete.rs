@@ -67,7 +67,7 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     fencing::resume_managers(file, stopped).await;
     Err(failure.remedy(format!(
         "run the command again to finish the deletion; `infrakit cluster delete {} --dry-run` lists what remains",
-        file.path
+        file.argument()
     )))
 }
 

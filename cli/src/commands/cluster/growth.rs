@@ -36,7 +36,8 @@ pub(super) async fn follow(
                     refusals.check_group(file, group).await.map_err(|it| {
                         let remedy = format!(
                             "{}; the cluster runs, so apply a change with `infrakit apply {}`",
-                            it.remedy, file.path
+                            it.remedy,
+                            file.argument()
                         );
                         it.remedy(remedy)
                     })?;

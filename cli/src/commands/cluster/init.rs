@@ -104,7 +104,10 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
     write_target(
         &args.file,
         &text,
-        &format!("review it, and run `infrakit cluster create {}`", args.file.display()),
+        &format!(
+            "review it, and run `infrakit cluster create {}`",
+            crate::report::argument(args.file.display())
+        ),
         global,
     )
 }

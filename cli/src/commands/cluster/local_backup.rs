@@ -61,7 +61,7 @@ fn key_for(cluster: &str, key_id: &str, given: Option<&Key>) -> Result<Key, Fail
 }
 
 fn see_list(file: &ClusterFile) -> String {
-    format!("see `infrakit cluster backups {}`; nothing was changed", file.path)
+    format!("see `infrakit cluster backups {}`; nothing was changed", file.argument())
 }
 
 /// The latest backup of the cluster that this account has, or of the only one that there is.

@@ -47,7 +47,7 @@ pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure>
         }
         report::note(&format!(
             "updated the firewall; run `infrakit apply {}` to store the change",
-            file.path
+            file.argument()
         ));
     }
     let session = Session::open(&file, &account.control_plane_in(&assets)).await?;

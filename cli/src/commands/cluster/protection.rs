@@ -84,7 +84,7 @@ impl Verdict {
         let without_managers = format!(
             "if the cluster runs, check Access.From and run `infrakit cluster login {} --update-firewall`; if it is dead, pass \
              --ignore-protection; nothing was changed",
-            file.path
+            file.argument()
         );
         let failure = match self {
             Self::Unprotected => return Ok(()),

@@ -386,7 +386,7 @@ async fn check_may_replace(
         )
         .remedy(format!(
             "keep that data with `infrakit cluster recover {}`, or pass --force; nothing was changed",
-            file.path
+            file.argument()
         ))
         .exit(report::REFUSED));
     }
@@ -408,7 +408,7 @@ fn check_reachable(file: &ClusterFile, machines: &[&OldMachine]) -> Result<(), F
         .remedy(format!(
             "if Access.From lacks your address, add it and run `infrakit cluster login {} --update-firewall`; if those machines are \
              broken, switch them off at the provider; nothing was changed",
-            file.path
+            file.argument()
         ))
         .exit(report::REFUSED))
 }

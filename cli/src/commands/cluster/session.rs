@@ -91,7 +91,7 @@ impl Session {
         .remedy(format!(
             "check that the credentials and the location are those of the cluster; if its machines are \
              lost and it has backups, run `infrakit cluster restore {}`",
-            file.path
+            file.argument()
         ))
         .exit(report::NOT_FOUND);
         for machine in control_plane {
@@ -214,7 +214,7 @@ impl Session {
         };
         let tunnel = record
             .tunnel
-            .map(|_| format!("  infrakit cluster tunnel {} &    # only SSH is reachable\n", file.path));
+            .map(|_| format!("  infrakit cluster tunnel {} &    # only SSH is reachable\n", file.argument()));
         let key = match file.cluster.backups {
             Some(_) => format!("\n{}", save_key(&self.client, &file.name).await?),
             None => String::new(),

@@ -43,8 +43,14 @@ fn find(cluster: &str) -> Result<Option<(String, PathBuf)>, Failure> {
     }))
 }
 
+/// `Include` takes a glob pattern.
+fn pattern_of(path: &Path) -> Result<String, Failure> {
+    let literal = |it: char| if "[*?".contains(it) { format!("[{it}]") } else { it.to_string() };
+    Ok(quoted(path)?.chars().map(literal).collect())
+}
+
 fn include_line(cluster: &str) -> Result<String, Failure> {
-    Ok(format!("Include {}\n", quoted(&home::directory(cluster)?.join("ssh_config"))?))
+    Ok(format!("Include {}\n", pattern_of(&home::directory(cluster)?.join("ssh_config"))?))
 }
 
 /// Fails if [`add`] could not create the context.
@@ -98,7 +104,7 @@ pub(crate) fn add(cluster: &str) -> Result<String, Failure> {
         "Match originalhost {alias} exec \"env XDG_CONFIG_HOME={} {} cluster refresh {cluster}\"\nMatch all\nInclude {}\n",
         word(home::config_home(cluster)?)?,
         word(home::own_program())?,
-        quoted(&directory.join(HOST_FILE))?
+        pattern_of(&directory.join(HOST_FILE))?
     );
     write_privately(&directory.join("ssh_config"), &text)?;
     let line = include_line(cluster)?;
@@ -152,6 +158,11 @@ fn set_line(path: &Path, line: &str, is_wanted: bool) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn an_included_path_is_no_pattern() {
+        assert_eq!(super::pattern_of("/a(b)[c]*?".as_ref()).unwrap(), r#""/a(b)[[]c][*][?]""#);
+    }
+
     #[test]
     fn an_ssh_configuration_in_another_encoding_keeps_its_bytes() {
         let directory = tempfile::tempdir().unwrap();

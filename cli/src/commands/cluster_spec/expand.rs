@@ -272,8 +272,9 @@ impl ClusterFile {
         })
     }
 
-    /// Checks each pool's `Updating` and `Healing`. Unlike the expansion, this needs no provider.
+    /// Checks each pool's texts, `Updating` and `Healing`. Unlike the expansion, this needs no provider.
     pub(crate) fn check_policies(&self) -> Result<(), Failure> {
+        self.check_plain_text()?;
         let mut lines = Vec::new();
         for pool in self.cluster.pools() {
             let group = document("group", &group_name(&self.name, &pool.name), self.policies(pool));

@@ -67,6 +67,11 @@ impl ClusterFile {
         })
     }
 
+    /// The path, for a command that a message suggests.
+    pub(crate) fn argument(&self) -> String {
+        report::argument(&self.path)
+    }
+
     pub(crate) fn invalid(&self, what: impl AsRef<str>) -> Failure {
         invalid(&self.path, what.as_ref())
     }

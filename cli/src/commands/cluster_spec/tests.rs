@@ -274,3 +274,21 @@ fn a_shortage_of_hosts_is_not_blamed_on_a_machine_type() {
     let remedy = file.remedy_for_shortage(&file.cluster.control_plane, &super::offers::Offers(Vec::new()));
     assert!(remedy.contains("Provider.Hosts"), "{remedy}");
 }
+
+#[test]
+fn a_field_that_is_only_text_takes_no_placeholder_and_no_syntax() {
+    let with_labels = |labels: &str| FILE.replace("{Size: 2}", &format!("{{Size: 2, Labels: {labels}}}"));
+    for (text, expected) in [
+        (with_labels("{a: 'x infrakit://join-token'}"), "Labels: `infrakit://join-token` is not allowed"),
+        (
+            with_labels("{'secret://cluster.variable.TOKEN': a}"),
+            "Labels: `secret://cluster.variable.TOKEN` is not",
+        ),
+        (format!("{FILE}  TestImage: 'a\", b: \"c'\n"), "TestImage: this is not the name of an image"),
+        (format!("{FILE}  TestImage: --privileged\n"), "TestImage: this is not the name of an image"),
+    ] {
+        let error = read_file(&text).check_policies().unwrap_err().what;
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(read_file(&with_labels("{docs: 'https://example.test/$(a)'}")).check_policies().is_ok());
+}

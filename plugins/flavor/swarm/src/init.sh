@@ -120,7 +120,7 @@ if [ "$ADDRESS" ]; then device=$(ip -o address show to "$ADDRESS" 2>/dev/null | 
 else device=$(ip route get "$peer" 2>/dev/null | sed -n 's/.* dev \([^ ]*\).*/\1/p'); fi
 mtu=$(cat "/sys/class/net/$device/mtu" 2>/dev/null || echo 1500) option=com.docker.network.driver.mtu
 if [ "$mtu" -lt 1500 ] && [ -d /run/systemd/system ] && ! member && dockerd --help | grep -q default-network-opt &&
-  ! grep -qs default-network-opt "$file" "/proc/$(pidof -s dockerd)/cmdline"; then
+  ! grep -q '"default-network-opts"[[:space:]]*:' "$file" && ! grep -qsz '^--default-network-opt' "/proc/$(pidof -s dockerd)/cmdline"; then
   sed -i "0,/{/s//{\"default-network-opts\": {\"overlay\": {\"$option\": \"$mtu\"}},/" "$file"
   service_do restart || fail "Docker Engine did not restart with the MTU $mtu"
 fi
