@@ -8,13 +8,15 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use model::GroupId;
 use serde_json::{Map, Value};
-use sha2::{Digest, Sha256};
 
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
 use kinds::StarterKind;
-use provider::{Provider, UBUNTU_AMI};
+use provider::Provider;
+
+/// The newest Debian 13 of Debian's own account.
+const DEBIAN_AMI: &str = "resolve:newest:136693071363/debian-13-amd64-*";
 
 #[derive(Args)]
 pub(crate) struct InitArgs {
@@ -78,7 +80,7 @@ pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
         (Some(text), None) => text,
         (None, _) => {
             let provider = args.provider.unwrap_or(Provider::Docker);
-            spec(name, provider, args.flavor.unwrap_or(Flavor::Vanilla), args.image.as_deref(), own_checksum)?
+            spec(name, provider, args.flavor.unwrap_or(Flavor::Vanilla), args.image.as_deref())?
         }
     };
     check_target(&file, args.force)?;
@@ -116,31 +118,17 @@ pub(super) fn example_properties(plugin: &str) -> (Map<String, Value>, Value) {
     )
 }
 
-/// The SHA-256 of this program, with which new machines verify their copy.
-fn own_checksum() -> Result<String, Failure> {
-    let program = std::env::current_exe().and_then(std::fs::read);
-    let program = program.map_err(|it| {
-        Failure::new("cannot read the running `infrakit` executable, whose checksum goes into the spec")
-            .cause(it.to_string())
-    })?;
-    Ok(Sha256::digest(program).iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
-fn spec(
-    name: &str,
-    provider: Provider,
-    flavor: Flavor,
-    image: Option<&str>,
-    checksum: fn() -> Result<String, Failure>,
-) -> Result<String, Failure> {
+fn spec(name: &str, provider: Provider, flavor: Flavor, image: Option<&str>) -> Result<String, Failure> {
     let one_group = |section, plugin| Ok(starter(name, provider, flavor, (section, plugin), image));
-    let (text, example, plugin) = match (provider, flavor) {
-        (Provider::Aws, Flavor::Swarm) => (include_str!("init/aws-swarm.yaml"), UBUNTU_AMI, "swarm"),
+    let (text, example) = match (provider, flavor) {
+        (Provider::Aws, Flavor::Swarm) => {
+            (from_example(include_str!("../../../deploy/examples/aws-swarm.yaml")), DEBIAN_AMI)
+        }
         (Provider::Aws, Flavor::Kubernetes) => {
-            (include_str!("init/aws-kubernetes.yaml"), UBUNTU_AMI, "kubernetes")
+            (from_example(include_str!("../../../deploy/examples/aws-kubernetes.yaml")), DEBIAN_AMI)
         }
         (Provider::Docker, Flavor::Kubernetes) => {
-            (include_str!("init/docker-kubernetes.yaml"), "infrakit-kubernetes-demo:1.34.3", "kubernetes")
+            (include_str!("init/docker-kubernetes.yaml").to_owned(), "infrakit-kubernetes-demo:1.34.3")
         }
         (_, Flavor::Kubernetes | Flavor::Zookeeper) if provider.refuses_addresses() => {
             return Err(Failure::usage(
@@ -159,8 +147,13 @@ fn spec(
             return one_group(include_str!("init/vanilla-http.yaml"), "vanilla");
         }
         (_, Flavor::Vanilla) => return one_group(include_str!("init/vanilla.yaml"), "vanilla"),
+        // A container has no user data, and its boot script is a file on its own disk.
+        (Provider::Docker, Flavor::Swarm) => return one_group(include_str!("init/swarm.yaml"), "swarm"),
         (_, Flavor::Swarm) if provider.takes_boot_data() => {
-            return one_group(include_str!("init/swarm.yaml"), "swarm");
+            return one_group(
+                concat!(include_str!("init/swarm.yaml"), include_str!("init/boot-service.yaml")),
+                "swarm",
+            );
         }
         (_, Flavor::Zookeeper) if provider.takes_boot_data() => {
             return one_group(include_str!("init/zookeeper.yaml"), "zookeeper");
@@ -172,22 +165,21 @@ fn spec(
             .remedy("use --flavor vanilla, or --provider redfish or maas"));
         }
     };
-    let manager = match provider {
-        Provider::Aws => {
-            include_str!("init/aws-manager.yaml").replace("FLAVOR", plugin).replace("SHA256", &checksum()?)
-        }
-        _ => String::new(),
-    };
     // A valid group name needs no quoting in YAML or in a shell, but the name of a Kubernetes cluster is more restricted.
     let cluster: String = name.to_ascii_lowercase().replace(['.', '_'], "-").chars().take(32).collect();
     let fill = |part: &str| {
         part.replace("CLUSTER", cluster.trim_end_matches('-')).replace("=NAME", &format!("={name}"))
     };
-    let text = text
-        .replace("START_MANAGER\n", &manager)
-        .replace("INSTALL_KUBERNETES\n", include_str!("init/install-kubernetes.yaml"));
     let parts: Vec<String> = text.split("IMAGE").map(fill).collect();
     Ok(parts.join(&Value::from(image.unwrap_or(example)).to_string()))
+}
+
+/// An example of the manual, with the words that a starter fills in.
+fn from_example(example: &str) -> String {
+    example
+        .replace("ami-REPLACE", "IMAGE")
+        .replace("infrakit.cluster=prod", "infrakit.cluster=NAME")
+        .replace("KubeClusterID: prod", r#"KubeClusterID: "CLUSTER""#)
 }
 
 /// One group, with this `Flavor` section for this plugin.
@@ -266,7 +258,7 @@ mod tests {
             .iter()
             .flat_map(|p| Flavor::value_variants().iter().map(move |f| (p, f)))
         {
-            let text = spec("007", *provider, *flavor, None, || Ok("0".into()));
+            let text = spec("007", *provider, *flavor, None);
             let has_starter = match flavor {
                 Flavor::Vanilla => true,
                 Flavor::Kubernetes => matches!(provider, Provider::Docker | Provider::Aws),
@@ -279,6 +271,11 @@ mod tests {
             let draft = draft.unwrap_or_else(|problems| panic!("{problems}\n{text}"));
             assert!(draft.warnings.list.is_empty(), "{}\n{text}", draft.warnings);
             for (spec, parts) in draft.specs.iter().zip(&draft.parts) {
+                let flavor =
+                    format!("{} {}", spec.template.flavor.plugin, spec.template.flavor.properties.as_json());
+                let has_keys = flavor.contains("swarm/") || flavor.contains("kubernetes/");
+                let has_user_data = *provider != Provider::Docker && !flavor.contains("BootService");
+                assert!(!(has_keys && has_user_data), "the user data has lasting keys:\n{text}");
                 let found = crate::lint::group(spec, "x.yaml", parts);
                 assert_eq!([found.errors, found.warnings].concat(), [""; 0], "{text}");
             }

@@ -29,7 +29,7 @@ pub(super) enum Provider {
     Packet,
 }
 
-pub(super) const UBUNTU_AMI: &str =
+const UBUNTU_AMI: &str =
     "resolve:ssm:/aws/service/canonical/ubuntu/server/24.04/stable/current/amd64/hvm/ebs-gp3/ami-id";
 
 impl Provider {

@@ -1,4 +1,4 @@
-//! From `infrakit init` to a Swarm that heals itself. Each instance that moto creates is a container that runs its user data.
+//! From a spec without the boot service to a Swarm that heals itself. Each instance that moto creates is a container that runs its user data.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -49,7 +49,7 @@ async fn until_whole(cloud: &Cloud, manager: &str, lost: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs moto and Docker: ./deploy/test aws-swarm"]
-async fn the_starter_bootstraps_a_swarm_that_survives_the_loss_of_its_first_manager() {
+async fn user_data_alone_bootstraps_a_swarm_that_survives_the_loss_of_its_first_manager() {
     let cloud = Cloud::start("aws");
     let vpc = cloud.vpc(PREFIX).await;
     let keys: serde_json::Map<String, Value> = cloud
@@ -65,20 +65,11 @@ async fn the_starter_bootstraps_a_swarm_that_survives_the_loss_of_its_first_mana
     cloud.aws("iam.create_instance_profile", json!({"InstanceProfileName": "managers"})).await;
     cloud.aws("ssm.put_parameter", json!({"Name": "/image", "Value": vpc.image, "Type": "String"})).await;
 
-    let init = [
-        "init",
-        "-",
-        "--provider",
-        "aws",
-        "--flavor",
-        "swarm",
-        "--name",
-        "test",
-        "--image",
-        "resolve:ssm:/image",
-    ];
-    let mut spec = String::from_utf8(Command::new(program()).args(init).output().expect("it runs").stdout)
-        .expect("text");
+    let checksum = Command::new("sha256sum").arg(program()).output().expect("it runs").stdout;
+    let mut spec = include_str!("../../../machines/without-boot-service/swarm.yaml")
+        .replace("sha256=SHA256", &format!("sha256={}", String::from_utf8_lossy(&checksum[..64])))
+        .replace("infrakit.cluster=prod", "infrakit.cluster=test")
+        .replace("ami-REPLACE", "resolve:ssm:/image");
     for (number, subnet) in (1..).zip(&vpc.subnets) {
         spec = spec.replace(&format!("subnet-REPLACE{number}"), subnet);
         spec = spec.replace(&format!("10.0.{number}.11"), &format!("{PREFIX}.{}.11", 64 * number));

@@ -1,5 +1,32 @@
-            # Installs `infrakit`. The checksum is that of the program that wrote this file, so upload that program to
-            # the URL. To upgrade the managers, change both lines and apply this file.
+# The starter of InfraKit 0.5.0: fixed addresses, and the whole boot script in the user data. Such clusters must keep working.
+kind: group
+metadata:
+  name: managers
+properties:
+  Allocation:
+    # The private addresses of the managers, one in each subnet. A replacement gets the address of its predecessor.
+    # Reserve them with subnet CIDR reservations, or AWS may give one to a worker.
+    LogicalIDs: [10.0.1.11, 10.0.2.11, 10.0.3.11]
+  Instance:
+    Plugin: aws/ec2-instance
+    Properties:
+      RunInstancesInput:
+        ImageId: ami-REPLACE
+        InstanceType: t3.small
+        SecurityGroupIds: [sg-REPLACE]
+        # Its role needs the policy in deploy/aws/instances-policy.json.
+        IamInstanceProfile: {Name: profile-REPLACE}
+        # Keeps containers without host networking from reading the role's credentials and the join tokens.
+        MetadataOptions: {HttpPutResponseHopLimit: 1}
+      Subnets: [subnet-REPLACE1, subnet-REPLACE2, subnet-REPLACE3]
+  Flavor:
+    Plugin: combo
+    Properties:
+      - Plugin: swarm/manager
+        Properties: {SwarmJoinIP: 10.0.1.11}
+      - Plugin: vanilla
+        Properties:
+          Init:
             - |
               url='https://REPLACE.example/infrakit'
               sha256=SHA256
@@ -25,8 +52,8 @@
               advertise: $address:7701
               join: [infrakit://managers]
               token-file: /etc/infrakit/token
-              plugin: [aws, FLAVOR, vanilla, combo]
-              set: [aws.types=ec2-instance, aws.namespace=infrakit.cluster=NAME]
+              plugin: [aws, swarm, vanilla, combo]
+              set: [aws.types=ec2-instance, aws.namespace=infrakit.cluster=prod]
               CONFIG
               start="$program manager start --config /etc/infrakit/infrakit.yaml"
               if [ -d /run/systemd/system ]; then
@@ -49,3 +76,29 @@
               else
                 (while :; do $start; sleep 2; done) >>/var/log/infrakit.log 2>&1 </dev/null &
               fi
+  Healing:
+    Start: true # start a machine that has stopped
+    Replace: true # the other managers have a copy of the data
+    AbsentFor: 30s # replace a machine that EC2 has not listed for this long
+---
+kind: group
+metadata:
+  name: workers
+properties:
+  Allocation:
+    Size: 2
+  Instance:
+    Plugin: aws/ec2-instance
+    Properties:
+      RunInstancesInput:
+        ImageId: ami-REPLACE
+        SecurityGroupIds: [sg-REPLACE]
+        MetadataOptions: {HttpPutResponseHopLimit: 1}
+      InstanceTypes: [t3.small, t3a.small] # the second is used while AWS has no capacity for the first
+      Subnets: [subnet-REPLACE1, subnet-REPLACE2, subnet-REPLACE3]
+      # Spot: {FallbackToOnDemand: true}
+  Flavor:
+    Plugin: swarm/worker
+    Properties: {SwarmJoinIP: 10.0.1.11}
+  Healing:
+    Start: true
