@@ -10,6 +10,15 @@ from test_hetzner_clusters import Operator
 FRONT = DigitalOcean
 
 
+def firewall_spec(port, tags=None):
+    rule = {"protocol": "tcp", "ports": port, "sources": {"addresses": ["203.0.113.7/32"], "tags": ["nodes"]}}
+    return {"Properties": {"droplet_tags": ["web"], "inbound_rules": [rule]}, "Tags": tags or {}}
+
+
+def firewalls(plugin):
+    return {it["ID"]: it["Tags"] for it in plugin.call("DescribeInstances", Type="firewall")["Descriptions"] or []}
+
+
 def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
     client, plain = Client(front.secret, endpoint=front.url), {"enforce_https": False}
     # As Docker's InfraKit stored tags.
@@ -91,7 +100,47 @@ def test_the_starter_has_a_price_and_its_managers_get_the_token_under_any_name(f
     operator = Operator(front)
     token = operator.environment.pop("DIGITALOCEAN_TOKEN")
     operator.environment |= {"INFRAKIT_DIGITALOCEAN_ACCESS_TOKEN": "outranked", variable: token, "DIGITALOCEAN_API_URL": front.url}
-    operator.run("init", "--force", "--provider=digitalocean", "--flavor=swarm", f"--ssh-key={operator.key}.pub")
+    operator.run("init", "--force", "--provider=digitalocean", "--flavor=swarm", "--from=203.0.113.7", f"--ssh-key={operator.key}.pub")
     assert "120.00 USD a month" in operator.run("create", "--dry-run")
     rendered = operator.run("render")
     assert "secret://cluster.variable.DIGITALOCEAN_TOKEN" in rendered and "ACCESS_TOKEN" not in rendered
+
+
+def test_a_firewall_keeps_its_identity_through_restarts_and_changes(front, plugin):
+    client, plain = Client(front.secret, endpoint=front.url), {"enforce_https": False}
+    tags = {"infrakit.group": "resource.prod.firewall", "infrakit.intent": "token-1"}
+    instance = plugin.call("Provision", Type="firewall", Spec=firewall_spec("22", tags))["ID"]
+    plugin.restart()
+    assert plugin.call("Provision", Type="firewall", Spec=firewall_spec("22", tags))["ID"] == instance
+    plugin.call("Label", Type="firewall", Instance=instance, Labels={"team": "a"})
+    change = {"Type": "firewall", "Instance": instance, "From": firewall_spec("22"), "To": firewall_spec("443")}
+    assert "the rule for tcp 22 from 203.0.113.7 is not declared" in plugin.call("Reconfigure.Drift", **change)["Differences"]
+    plugin.call("Reconfigure.Apply", **change)
+    assert not plugin.call("Reconfigure.Drift", **change)
+    plugin.restart()
+    assert firewalls(plugin) == {instance: tags | {"team": "a"}}
+
+    [stored] = client.firewalls.list(**plain)["firewalls"]
+    assert (stored["tags"], [it["ports"] for it in stored["inbound_rules"]]) == (["web"], ["443"])
+    outbound = {it["protocol"]: (it["ports"], it["destinations"]["addresses"]) for it in stored["outbound_rules"]}
+    assert outbound == dict.fromkeys(["tcp", "udp", "icmp"], ("0", ["0.0.0.0/0", "::/0"]))
+    plugin.call("Destroy", Type="firewall", Instance=instance)
+    assert not front.firewalls and "infrakit::intent:token-1" not in front.tags
+
+
+def test_a_firewall_of_another_namespace_is_neither_listed_nor_changed(front, plugin):
+    instance = plugin.call("Provision", Type="firewall", Spec=firewall_spec("22"))["ID"]
+    plugin.options["namespace"] = "infrakit.part-of=prod"
+    plugin.restart()
+    assert firewalls(plugin) == {}
+    for method in ("Reconfigure.Apply", "Destroy"):
+        with pytest.raises(PluginError, match="namespace"):
+            plugin.call(method, Type="firewall", Instance=instance, To=firewall_spec("443"))
+    assert front.firewalls[instance]["inbound_rules"][0]["ports"] == "22"
+
+
+def test_a_token_without_the_scopes_for_firewalls_lists_none_and_creates_none(front, plugin):
+    front.has_firewall_scopes = False
+    assert firewalls(plugin) == {}
+    with pytest.raises(PluginError, match="not authorized"):
+        plugin.call("Provision", Type="firewall", Spec=firewall_spec("22"))

@@ -72,7 +72,7 @@ class Operator:
             "Provider": {"Plugin": "hetzner", "Location": "nbg1", "Options": FAST_LISTINGS | {"listing-interval": "500ms"}},
             "ControlPlane": {"Type": "cpx32", "LoadBalancer": True},
             "Workers": {"general": {"Size": 2, "Type": "cpx22"}},
-            "Access": {"SSHKey": f"{self.key}.pub", "From": ["203.0.113.7/32"], "PublicPorts": [443]},
+            "Access": {"SSHKey": f"{self.key}.pub", "From": ["0.0.0.0/0"], "PublicPorts": [443]},
         }
         for key, change in changes.items():
             old = properties.pop(key, {})
@@ -159,6 +159,7 @@ def test_a_refusal_names_the_choices_and_creates_nothing(front):
         ({"Provider": {"Properties": {"firewals": []}}}, "did you mean `firewalls`"),
         ({"ControlPlane": {"Flavor": {"Bogus": 1}}}, "cluster.yaml: Bogus of `prod-control-plane`: unknown field"),
         ({"Backups": {"To": "backups", "Keep": 0, "Interval": "5s"}}, "Backups.To", "Backups.Keep", "from 1m to 24h"),
+        ({"Access": {"From": ["203.0.113.7/32"]}}, "ControlPlane.LoadBalancer", "regardless of Access.From", "add 0.0.0.0/0"),
         ({"Backups": {"To": "s3://example/../prod"}}, "Backups.To"),
         ({"Backups": {"To": "s3://example", "Endpoint": "http://127.0.0.1:1"}}, "set INFRAKIT_BACKUP_ACCESS_KEY_ID"),
         ({"Notifications": {"ops": {"URL": "hooks", "Format": "mail"}}}, "Notifications.ops.URL", "json, slack"),
@@ -167,7 +168,7 @@ def test_a_refusal_names_the_choices_and_creates_nothing(front):
         output = operator.run("create", "--yes", "--timeout=1s", succeeds=False)
         assert all(it in output for it in messages), output
     operator.write()
-    assert "regardless of Access.From" in operator.run("create", "--dry-run")
+    assert "admits 0.0.0.0/0 to SSH and the APIs" in operator.run("create", "--dry-run")
     operator.environment["HCLOUD_TOKEN"] = "wrong"
     assert "credentials are not valid" in operator.run("create", "--yes", succeeds=False)
     assert front.changes() == []
@@ -178,7 +179,7 @@ def test_another_machine_updates_the_firewall_and_deletes_all_but_the_data(front
     first.create()
     assert (front.counts(), front.mailed) == (ONE_CLUSTER, [])
     public = {"443": ["0.0.0.0/0", "::/0"]}
-    assert open_ports(front) == public | {it: ["203.0.113.7/32"] for it in ("22", "7701")}
+    assert open_ports(front) == public | {it: ["0.0.0.0/0"] for it in ("22", "7701")}
     [balancer], [seed] = front.resources["load_balancers"].values(), front.cloud.own()
     assert front.backends(balancer) == [seed]
     assert seed.document["placement_group"] in front.resources["placement_groups"]

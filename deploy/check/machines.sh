@@ -74,6 +74,14 @@ suite_clusters() {
     cluster_trials digitalocean swarm 1+1 create access delete
 }
 
+suite_closed_ports() {
+    local provider flavor
+    for provider in hetzner digitalocean ssh; do
+        for flavor in swarm kubernetes; do cluster_trials $provider $flavor 1+1 closed-ports delete; done
+    done
+    for flavor in swarm kubernetes; do cluster_trials aws $flavor 1+1 load-balancer closed-ports delete; done
+}
+
 suite_first_run() {
     cluster_trials hetzner swarm 1+1 sold-out lost-overlay delete
     cluster_trials hetzner swarm 1+1 own-ssh host-keys delete

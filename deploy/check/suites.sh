@@ -62,6 +62,7 @@ suite ssh               all "$LAB_PACKAGES openssh-client" 'moto lab vendor-sdks
 
 CLUSTER_PACKAGES="$LAB_PACKAGES openssh-client nftables docker.io"
 suite clusters          all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite closed-ports      all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite first-run         all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-data      all "$CLUSTER_PACKAGES git" 'moto lab vendor-sdks releases'
 suite cluster-disasters all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'

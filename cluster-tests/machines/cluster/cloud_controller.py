@@ -95,7 +95,7 @@ def check_restore(cluster):
 
 def cloud_controller(cluster):
     check(
-        cluster.has_firewall and cluster.is_kubernetes and cluster.workers < 2, "this trial needs kubernetes N+0 or N+1, on aws or hetzner"
+        cluster.creates_network and cluster.is_kubernetes and cluster.workers < 2, "this trial needs kubernetes N+0 or N+1, on aws or hetzner"
     )
     ensure_backups(cluster)
     check_nodes(cluster)

@@ -1,11 +1,12 @@
-"""A DigitalOcean account with one VPC, no firewall, and a rate limit that a trial can turn on."""
+"""A DigitalOcean account with one VPC, firewalls whose inbound rules are enforced, and a rate limit that a trial can turn on."""
 
 import time
+from ipaddress import collapse_addresses, ip_network
 
 from cloud import Refusal
 from front_account import FrontAccount
 from fronts.digitalocean import DigitalOcean
-from topology import SIMULATED_SIZE, public_address
+from topology import SIMULATED_SIZE, Rule, public_address
 
 
 def addresses(machine):
@@ -51,7 +52,19 @@ class Account(FrontAccount, DigitalOcean):
 
     def servers(self):
         real = [it for it in self.cloud.own() if it.document["size"] != SIMULATED_SIZE]
-        return [self.as_server(it, network="10.0.0.0/16", tags=decoded(it.tags), **addresses(it)) for it in real]
+        return [self.as_server(it, network="10.0.0.0/16", tags=decoded(it.tags), **addresses(it), **self.filters(it)) for it in real]
+
+    def sources(self, rule):
+        tags = set(rule["sources"].get("tags", []))
+        tagged = (address for it in self.cloud.own() if tags & set(self.shown(it)["tags"]) for address in addresses(it).values())
+        return [*rule["sources"].get("addresses", []), *map(str, collapse_addresses(map(ip_network, tagged)))]
+
+    def filters(self, machine):
+        """A firewall covers the VPC too, and a Droplet without one is open."""
+        firewalls = self.firewalls_of(machine)
+        declared = (rule for it in firewalls for rule in it["inbound_rules"])
+        rules = [Rule(source, it["protocol"], None if it["ports"] == "0" else it["ports"]) for it in declared for source in self.sources(it)]
+        return {"private_rules": rules, "public_rules": rules} if firewalls else {}
 
     def simulated(self, skipped):
         """The address and the user data of every simulated Droplet that was ever created, except the first few."""
@@ -59,4 +72,4 @@ class Account(FrontAccount, DigitalOcean):
         return [(addresses(it)["private"], it.user_data) for it in created[skipped:]]
 
     def inventory(self):
-        return {"droplets": sorted(it.name for it in self.cloud.own())}
+        return {"droplets": sorted(it.name for it in self.cloud.own()), "firewalls": sorted(self.firewalls)}

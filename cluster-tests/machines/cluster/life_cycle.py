@@ -38,10 +38,15 @@ def check_earlier_entries():
 
 
 def check_firewall(cluster, laptop, is_admitted):
-    found = laptop.reachable([it[side] for it in cluster.servers() for side in ("public", "private") if it[side]], PORTS)
-    ports = [22, 7701] + [6443] * cluster.is_kubernetes
+    """A host's own firewall leaves every other port alone, so only the control plane's ports are probed there."""
+    apis = [7701] + [6443] * cluster.is_kubernetes
+    if cluster.has_firewall:
+        servers, probed, ports = cluster.servers(), PORTS, [22, *apis]
+    else:
+        servers, probed, ports = cluster.servers(CONTROL_PLANE), apis + ([2379, 10250] if cluster.is_kubernetes else [2377, 7946]), apis
+    found = laptop.reachable([it[side] for it in servers for side in ("public", "private") if it[side]], probed)
     needed = {(it["public"], port) for it in cluster.servers(CONTROL_PLANE) for port in ports if is_admitted}
-    allowed = needed | {(it["public"], 22) for it in cluster.servers() if is_admitted}
+    allowed = needed | {(it["public"], 22) for it in servers if is_admitted}
     check(needed <= found <= allowed, f"{laptop.range} reaches {sorted(found)} instead of {sorted(needed)}")
     return True
 
@@ -56,11 +61,9 @@ def create(cluster):
     left = cluster.client(*listing, "infrakit.cluster-test" if cluster.is_kubernetes else "label=infrakit.cluster-test")
     check(is_resumed or not left, f"the test workload remains: {left}")
     result = f"{lines} lines; ready after {seconds:.0f} s" + " (resumed)" * is_resumed
-    if not cluster.has_firewall:
-        return result
     check_firewall(cluster, LAPTOP, True)
-    check_firewall(cluster, OTHER_LAPTOP, False)
-    return f"{result}; of {len(PORTS)} TCP ports, only SSH and the APIs are reachable, and only from Access.From"
+    check_firewall(cluster, OTHER_LAPTOP, "0.0.0.0/0" in cluster.sources)
+    return f"{result}; the APIs are reachable only from Access.From, and the nodes' ports are not"
 
 
 def access(cluster):
@@ -112,14 +115,13 @@ def change(cluster):
     check(f"{cluster.name}-{POOL}" in cluster.infrakit("get", "autoscaler"), "the pool has no autoscaler")
     step("fix the size")
     check(f"{cluster.name}-{POOL}" not in cluster.infrakit("get", "autoscaler"), "the autoscaler remains")
-    if cluster.has_firewall:
-        step("admit a source", Access=original["Access"] | {"From": [LAPTOP.range, OTHER_LAPTOP.range]})
-        until("the other laptop is admitted", lambda: check_firewall(cluster, OTHER_LAPTOP, True), 60)
-        OTHER_LAPTOP.show("infrakit", "cluster", "login", cluster.file)
-        cluster.check_whole(OTHER_LAPTOP)
-        OTHER_LAPTOP.wipe()
-        step("exclude it")
-        until("the other laptop is excluded", lambda: check_firewall(cluster, OTHER_LAPTOP, False), 60)
+    step("admit a source", Access=original["Access"] | {"From": [LAPTOP.range, OTHER_LAPTOP.range]})
+    until("the other laptop is admitted", lambda: check_firewall(cluster, OTHER_LAPTOP, True), 60)
+    OTHER_LAPTOP.show("infrakit", "cluster", "login", cluster.file)
+    cluster.check_whole(OTHER_LAPTOP)
+    OTHER_LAPTOP.wipe()
+    step("exclude it")
+    until("the other laptop is excluded", lambda: check_firewall(cluster, OTHER_LAPTOP, False), 60)
     return f"no machine replaced; {', '.join(times)}"
 
 

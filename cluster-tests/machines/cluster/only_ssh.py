@@ -31,7 +31,7 @@ def stopped_api_server(server):
 
 
 def only_ssh(cluster):
-    check(cluster.is_kubernetes and not cluster.has_firewall, "this trial needs Kubernetes on ssh or digitalocean")
+    check(cluster.is_kubernetes and not cluster.creates_network, "this trial needs Kubernetes on ssh or digitalocean")
     check(cluster.managers == 1, "this trial needs a control plane of 1")
     cluster.ensure()
     [server] = cluster.servers(CONTROL_PLANE)

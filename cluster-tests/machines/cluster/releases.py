@@ -41,6 +41,9 @@ def confirm_host_keys(cluster):
 def from_release(cluster, program):
     """The release creates the cluster and the databases start under it. `cluster upgrade` must then keep every machine."""
     cluster.delete()
+    if not cluster.creates_network:
+        # 0.5.0 has no firewall there.
+        cluster.sources = []
     with laptop_with(program):
         cluster.ensure()
         cluster.databases.ensure(data_events.CERTIFICATES, cluster.servers(CONTROL_PLANE)[-1])

@@ -13,6 +13,7 @@ from topology import STATE, Server, public_address
 
 # A host that has been reset has none of these.
 TRACES = ["docker/swarm/docker-state.json", "upper/etc/kubernetes/*.conf", "upper/var/lib/infrakit/*", "upper/var/lib/infrakit-boot/*"]
+TRACES += ["upper/etc/systemd/system/infrakit-firewall.service"]
 
 
 def claim(server):
@@ -21,6 +22,11 @@ def claim(server):
         if record.split()[1] != "free":
             return record
     return ""
+
+
+def has_firewall(server):
+    """A host that is off has no network namespace."""
+    return "inet infrakit" in run("ip", "netns", "exec", f"{STATE.name}-{server.id}", "nft", "list", "tables", codes=[0, 1, 255])
 
 
 def ended_boots(server):
@@ -76,7 +82,8 @@ class Account:
     def inventory(self):
         servers = self.servers()
         used = [it.id for it in servers if any(any((STATE / it.id).glob(pattern)) for pattern in TRACES)]
-        return {"claims": [it.id for it in servers if claim(it)], "hosts with a cluster's files": used}
+        filtered = [it.id for it in servers if has_firewall(it)]
+        return {"claims": [it.id for it in servers if claim(it)], "hosts with a cluster's files": used, "hosts with its firewall": filtered}
 
     def lose(self, server):
         """The host is installed again, with its addresses and its host key."""

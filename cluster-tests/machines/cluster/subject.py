@@ -53,7 +53,10 @@ class Cluster:
 
     def __post_init__(self):
         self.file, self.is_kubernetes = f"{self.name}.yaml", self.flavor == "kubernetes"
-        self.has_firewall = self.provider in ("aws", "hetzner")
+        # The provider's own. On `ssh`, each machine filters the cluster's ports.
+        self.has_firewall = self.provider != "ssh"
+        self.creates_network = self.provider in ("aws", "hetzner")
+        self.sources = [LAPTOP.range] + ["0.0.0.0/0"] * (self.has_load_balancer and self.provider == "hetzner")
         self.creation = ("infrakit", "cluster", "create", self.file, "--yes")
         self.deletion = ("infrakit", "cluster", "delete", self.file, "--yes")
         self.account_before = STATE / f"account-before-{self.name}.json"
@@ -77,7 +80,7 @@ class Cluster:
         path = LAPTOP.home / self.file
         path.unlink(missing_ok=True)
         options = [f"--provider={self.provider}", f"--flavor={self.flavor}", f"--ssh-key={KEY}.pub"]
-        LAPTOP.run("infrakit", "cluster", "init", self.file, *options, *[f"--from={LAPTOP.range}"] * self.has_firewall)
+        LAPTOP.run("infrakit", "cluster", "init", self.file, *options, *(f"--from={it}" for it in self.sources))
         lines, spec = path.read_text().count("\n"), self.read()
         spec["ControlPlane"] |= {"Size": self.managers} | ({"LoadBalancer": True} if self.has_load_balancer else {})
         spec["Workers"] = {POOL: spec["Workers"][POOL] | {"Size": self.workers}} if self.workers else {}
@@ -87,7 +90,7 @@ class Cluster:
             spec["Provider"]["Location"] = "us-east-1"
         elif self.provider == "ssh":
             spec["Provider"] |= {"Files": {"key-file": KEY}, "Hosts": self.hosts(self.managers + self.workers)}
-        if self.network and self.has_firewall:
+        if self.network and self.creates_network:
             spec["Provider"]["Network"] = self.network
         self.write(spec)
         if not self.exists():

@@ -15,6 +15,7 @@ import life_cycle as life
 import releases
 import staying_current
 from add_ons import add_ons
+from closed_ports import closed_ports
 from cloud_controller import cloud_controller
 from data_events import data
 from first_run import blocked_addresses, lost_overlay, sold_out
@@ -29,7 +30,7 @@ from support import say
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
-ALL += [life.full_disk, life.versus_script, cloud_controller, kills, many_workers, new_program]
+ALL += [closed_ports, life.full_disk, life.versus_script, cloud_controller, kills, many_workers, new_program]
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]

@@ -2,6 +2,7 @@
 
 import re
 import time
+import uuid
 
 import schemas
 from cloud import TRANSITION, Refusal
@@ -13,6 +14,7 @@ ERRORS = {
     "invalid": (422, "unprocessable_entity", None),
     "forbidden": (403, "forbidden", "You are not authorized to perform this operation"),
     "conflict": (422, "unprocessable_entity", "Droplet already has a pending event."),
+    "duplicate": (409, "conflict", "duplicate name"),
     "quota": (422, "unprocessable_entity", "creating this/these droplet(s) will exceed your droplet limit"),
     "capacity": (422, "unprocessable_entity", "Size is not available in this region."),
     "throttled": (429, "too_many_requests", None),
@@ -23,6 +25,16 @@ SIZES = [
     {"slug": f"s-{cores}vcpu-{memory}gb", "available": True, "regions": REGIONS, "vcpus": cores, "memory": memory * 1024, "price_monthly": price}
     for cores, memory, price in [(1, 1, 6), (2, 2, 18), (2, 4, 24)]
 ]
+
+
+def rules_of(firewall):
+    """Each rule, with its sources or destinations."""
+    sides = {"inbound_rules": "sources", "outbound_rules": "destinations"}
+    return [(rule, rule[side]) for key, side in sides.items() for rule in firewall[key]]
+
+
+def tag_lists(firewall):
+    return [firewall["tags"], *(peers.get("tags", []) for _, peers in rules_of(firewall))]
 
 
 class DigitalOcean(Front):
@@ -37,7 +49,8 @@ class DigitalOcean(Front):
         # The Droplet of each creation's action, and the Droplets that stay visible after their end.
         self.actions, self.archive = {}, {}
         self.ssh_keys = [{"id": 5, "name": "ops", "public_key": "ssh-ed25519 A"}]
-        self.has_key_scopes = True
+        self.has_key_scopes = self.has_firewall_scopes = True
+        self.firewalls = {}
         # The Droplets whose root password DigitalOcean has sent by mail.
         self.mailed = []
 
@@ -182,6 +195,8 @@ class DigitalOcean(Front):
         name = self.tags.pop(self.known_tag(name).lower())
         for machine in [it for it in self.cloud.machines.values() if name in (it.tags or [])]:
             self.cloud.change(machine, tags=[it for it in machine.tags if it != name])
+        for tags in (it for firewall in self.firewalls.values() for it in tag_lists(firewall) if name in it):
+            tags.remove(name)
         return Reply(204)
 
     @route("POST", "/v2/tags/([^/]+)/resources")
@@ -189,6 +204,57 @@ class DigitalOcean(Front):
     def attach(self, request, name):
         name, machine = self.known_tag(name), self.cloud.find(number=request.json["resources"][0]["resource_id"])
         self.cloud.change(machine, tags=[it for it in machine.tags or [] if it != name] + [name] * (request.method == "POST"))
+        return Reply(204)
+
+    def firewalls_of(self, machine):
+        return [it for it in self.firewalls.values() if set(it["tags"]) & set(self.shown(machine)["tags"])]
+
+    def visible_firewalls(self):
+        if not self.has_firewall_scopes:
+            raise Refusal("forbidden")
+        return self.firewalls
+
+    def store_firewall(self, key, body):
+        """An update resets every field that it lacks."""
+        lists = {it: body.get(it) or [] for it in ("tags", "droplet_ids", "inbound_rules", "outbound_rules")}
+        firewall = {"id": key, "name": body["name"], "status": "succeeded", "pending_changes": []} | lists
+        if any(it["name"] == body["name"] and it["id"] != key for it in self.visible_firewalls().values()):
+            raise Refusal("duplicate")
+        check(re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9.-]{1,63}", body["name"]), "invalid name")
+        check(1 <= len(rules_of(firewall)) <= 50 and len(firewall["tags"]) <= 5, "must have 1 to 50 rules, and no more than 5 tags")
+        for rule, peers in rules_of(firewall):
+            check(rule["protocol"] in ("tcp", "udp", "icmp") and re.fullmatch(r"\d+(-\d+)?", rule["ports"]), "invalid port range")
+            check(any(peers.values()), "a rule needs a source or a destination")
+            rule.setdefault("action", "allow")
+        for name in (it for tags in tag_lists(firewall) for it in tags):
+            check(name.lower() in self.tags, f"tag {name} does not exist")
+        self.firewalls[key] = firewall
+        return {"firewall": firewall | {"status": "waiting"}}
+
+    @route("POST", "/v2/firewalls")
+    def create_firewall(self, request):
+        return Reply(202, self.store_firewall(str(uuid.uuid4()), request.json))
+
+    @route("GET", "/v2/firewalls")
+    def list_firewalls(self, request):
+        found, size = [*self.visible_firewalls().values()], min(int(request.query.get("per_page", 20)), 200)
+        return {"firewalls": found[(int(request.query.get("page", 1)) - 1) * size :][:size], "links": {}, "meta": {"total": len(found)}}
+
+    @route("GET", "/v2/firewalls/([^/]+)")
+    def get_firewall(self, _, key):
+        if key not in self.visible_firewalls():
+            raise Refusal("missing")
+        return {"firewall": self.firewalls[key]}
+
+    @route("PUT", "/v2/firewalls/([^/]+)")
+    def update_firewall(self, request, key):
+        self.get_firewall(request, key)
+        return self.store_firewall(key, request.json)
+
+    @route("DELETE", "/v2/firewalls/([^/]+)")
+    def delete_firewall(self, request, key):
+        self.get_firewall(request, key)
+        del self.firewalls[key]
         return Reply(204)
 
     @route("GET", r"/v2/actions/(\d+)")

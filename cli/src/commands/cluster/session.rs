@@ -115,10 +115,11 @@ impl Session {
         let mut is_direct = remote.login.jump.is_none();
         // If a probe cannot tell, the choice of the last login stands.
         let had_tunnel = Record::load(&file.name).is_ok_and(|it| it.tunnel.is_some());
-        // A firewall that InfraKit has created opens the ports together, and an API server may only be restarting.
+        // In InfraKit's own network, the firewall opens the ports together, and an API server may only be restarting.
+        let has = file.blueprint.features();
         for port in api_ports(&file.cluster)
             .iter()
-            .filter(|it| **it == MANAGER_PORT || !file.blueprint.features().firewall)
+            .filter(|it| **it == MANAGER_PORT || !(has.firewall && has.network))
         {
             let address = host_and_port(&remote.login.address, *port);
             is_direct =
