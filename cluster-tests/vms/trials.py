@@ -107,7 +107,7 @@ class Cluster:
             "Provider": {"Plugin": "ssh", "Files": {"key-file": "~/.ssh/key"}, "Hosts": hosts},
             "ControlPlane": {"Size": 1},
             "Workers": {"general": {"Size": len(hosts) - 1}} if hosts[1:] else {},
-            "Access": {"SSHKey": "~/.ssh/key.pub"},
+            "Access": {"SSHKey": "~/.ssh/key.pub", "From": ["10.0.0.1"]},
         }
         (STATE / "home/prod.yaml").write_text(json.dumps({"kind": "cluster", "metadata": {"name": "prod"}, "properties": properties}))
 
