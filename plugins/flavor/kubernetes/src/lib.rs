@@ -20,6 +20,7 @@ mod etcd;
 mod flavor;
 mod gpus;
 mod health;
+mod host_pod;
 mod install;
 mod inventory;
 mod keys;
