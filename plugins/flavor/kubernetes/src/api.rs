@@ -73,7 +73,7 @@ pub(crate) fn explain(error: kube::Error) -> String {
     }
 }
 
-fn ignore_missing<T>(result: kube::Result<T>) -> kube::Result<()> {
+pub(crate) fn ignore_missing<T>(result: kube::Result<T>) -> kube::Result<()> {
     match result {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
         other => other.map(drop),

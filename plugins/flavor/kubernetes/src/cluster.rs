@@ -13,10 +13,11 @@ use spi::{Class, Context, Error};
 use crate::add_ons::memory::AddOnMemory;
 use crate::api::{ApiServer, ApiServers};
 use crate::connect::{CLIENT_LIFETIME, client_config};
+use crate::encryption::Rewrites;
 use crate::etcd::Etcd;
 use crate::inventory::Inventory;
 use crate::keys::{Credential, KeyKind};
-use crate::machine::short_hash;
+use crate::machine::{Machine, short_hash};
 use crate::membership::Membership;
 use crate::properties::{Network, Properties, Role};
 use crate::record::{self, Record, Turn};
@@ -48,6 +49,11 @@ pub(crate) struct Shared {
     pub(crate) pods: Mirrors<Pods>,
     pub(crate) recent_members: RecentMembers,
     pub(crate) add_ons: AddOnMemory,
+    /// The machines whose health was checked recently, by cluster and Node. The managers check every member at least every 10 s.
+    pub(crate) members: Memo<Machine>,
+    /// The clusters whose certificate requests were read recently.
+    pub(crate) approved: Memo<()>,
+    pub(crate) rewrites: Rewrites,
 }
 
 impl Default for Shared {
@@ -65,6 +71,9 @@ impl Default for Shared {
             pods: Mirrors::default(),
             recent_members: RecentMembers::default(),
             add_ons: AddOnMemory::default(),
+            members: Memo::new(Duration::from_secs(60)),
+            approved: Memo::new(Duration::from_secs(2)),
+            rewrites: Rewrites::default(),
         }
     }
 }

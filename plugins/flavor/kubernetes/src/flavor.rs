@@ -20,7 +20,7 @@ use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
 use crate::volumes::{Storage, node_names};
-use crate::{kubeconfig, topology};
+use crate::{encryption, kubeconfig, topology};
 
 /// The managers wait 15 s for a call. A reply after that would lose its explanation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(13);
@@ -151,6 +151,15 @@ impl Cluster<'_> {
                     remedy,
                 ));
             }
+        }
+        let name = self.secret_name(encryption::SECRET);
+        if let Some(why) = self.context.secrets.get(&name).and_then(|it| encryption::parse_key(it).err()) {
+            let remedy = "set the secret to the output of `openssl rand -base64 32`, or remove the secret to have one generated";
+            problems.push(problem(
+                "KubeClusterID",
+                format!("the secret `{name}` is unusable: {why}"),
+                remedy,
+            ));
         }
         problems
     }

@@ -94,6 +94,7 @@ async fn closed_port(address: IpAddr, membership: &Membership) -> Option<String>
 impl Cluster<'_> {
     /// When the cluster cannot be asked, nothing is known about the machine.
     pub(crate) async fn health(&self, machine: &Machine) -> Verdict {
+        self.note_member(machine);
         self.check(machine).await.unwrap_or_else(|why| Verdict::new(Health::Unknown, why))
     }
 

@@ -23,6 +23,8 @@ pub(crate) const GROUP_LABEL: &str = "infrakit.io/group";
 pub(crate) const SLOT_LABEL: &str = "infrakit.io/slot";
 /// The state of the machine's boot script: `running`, `finished` or `failed`. The Nodes that 0.4.0 created lack it.
 pub(crate) const BOOT_LABEL: &str = "infrakit.io/boot";
+/// The Node's kubelet asks for a signed serving certificate.
+pub(crate) const HARDENED_LABEL: &str = "infrakit.io/hardened";
 pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The key of a control-plane Node's role label, and of its default taint.
 pub(crate) const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
@@ -76,6 +78,7 @@ pub(crate) fn node_name(group: &str, tags: &Tags, salt: &str) -> String {
 }
 
 /// An instance that the plugin has prepared.
+#[derive(Clone)]
 pub(crate) struct Machine {
     pub(crate) node: String,
     /// Its logical ID, if that is an address.
@@ -85,12 +88,21 @@ pub(crate) struct Machine {
     pub(crate) is_stopped: bool,
     /// Empty if its provider reports none.
     pub(crate) zone: String,
+    /// The IP addresses or DNS names at which its instance plugin reaches it.
+    pub(crate) addresses: Vec<String>,
+    /// EC2's names for it, which AWS's cloud controller gives to the Node.
+    pub(crate) dns_names: Vec<String>,
 }
 
 impl Machine {
     pub(crate) fn of(instance: &Description) -> Option<Self> {
         let logical_id = instance.tags.get(tags::LOGICAL_ID).map(String::as_str);
         let logical_id = logical_id.or(instance.logical_id.as_ref().map(|it| it.as_str()));
+        let spi::Location { addresses, zone, .. } = spi::Location::of(instance);
+        let properties = instance.properties.as_ref().map_or("null", |it| it.as_json());
+        let properties: serde_json::Value = serde_json::from_str(properties).unwrap_or_default();
+        let dns_names =
+            ["PrivateDnsName", "PublicDnsName"].into_iter().filter_map(|it| properties[it].as_str());
         Some(Self {
             node: instance.tags.get(NODE_TAG)?.clone(),
             address: logical_id.and_then(|it| it.parse().ok()),
@@ -99,7 +111,9 @@ impl Machine {
                 .get(CREATED_TAG)
                 .and_then(|it| Timestamp::from_second(it.parse().ok()?).ok()),
             is_stopped: instance.state.as_ref().is_some_and(|it| it.can_be_started()),
-            zone: spi::Location::of(instance).zone,
+            zone,
+            addresses,
+            dns_names: dns_names.filter(|it| !it.is_empty()).map(str::to_owned).collect(),
         })
     }
 }

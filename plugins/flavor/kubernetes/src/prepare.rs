@@ -14,14 +14,14 @@ use crate::install::Installation;
 use crate::keys::KeyKind;
 use crate::kubeadm::{DIRECTORY, Registration};
 use crate::machine::{
-    self, BOOT_LABEL, CREATED_TAG, FOUNDER_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label,
-    proxy_hash, short_hash,
+    self, BOOT_LABEL, CREATED_TAG, FOUNDER_TAG, GROUP_LABEL, HARDENED_LABEL, NODE_TAG, PROXY_LABEL,
+    SLOT_LABEL, group_label, proxy_hash, short_hash,
 };
 use crate::membership::Admission;
 use crate::properties::Role;
 use crate::record::{Record, Turn};
 use crate::script::{self, Script, Step};
-use crate::{connect, kubeconfig};
+use crate::{connect, hardened_settings, kubeconfig};
 
 /// How long a machine can use its boot data to join.
 const JOIN_LIFETIME: Duration = Duration::from_secs(3600);
@@ -100,10 +100,11 @@ impl Cluster<'_> {
         labels.extend(self.network().endpoint.is_none().then(|| (PROXY_LABEL, hash(self.addresses()))));
         let assigned = (self.role == Role::ControlPlane).then(|| machine::address_placeholder(&node));
         let address = address.map(|it| it.to_string()).or(assigned);
-        let script = self.script(
-            step,
-            &Registration { role: self.role, properties: &self.properties, node: &node, address, labels },
-        )?;
+        let hardened = self.hardening().map(|it| hardened_settings::apply(&self.properties, self.role, it));
+        labels.extend(hardened.is_some().then(|| (HARDENED_LABEL, "true".to_owned())));
+        let properties = hardened.as_ref().unwrap_or(&self.properties);
+        let script =
+            self.script(step, &Registration { role: self.role, properties, node: &node, address, labels })?;
         let init = kit::boot::join(&[
             ("the Kubernetes flavor", &kit::boot::supervise(&self.steps(step, &node, script))),
             ("Init", &spec.init),
@@ -186,6 +187,7 @@ impl Cluster<'_> {
             established: false,
             turn: Some(turn),
             voters: Vec::new(),
+            hardening: self.hardening().unwrap_or_default(),
         });
         Ok(Step::Init)
     }
@@ -283,6 +285,9 @@ impl Cluster<'_> {
                     .zip([key.public, key.key]),
             );
         }
+        if step != Step::JoinWorker && registration.properties.fields.hardened {
+            files.extend(hardened_settings::api_server_files(&self.encryption_key()?));
+        }
         if step != Step::Init {
             // A bootstrap token could register any Node. This certificate can register only its own.
             let authority = self.key(KeyKind::Cluster)?;
@@ -298,6 +303,6 @@ impl Cluster<'_> {
         let (follows, local) = (self.proxies_follow(), [IpAddr::from(Ipv4Addr::LOCALHOST)]);
         let servers = if follows && step == Step::Init { &local[..] } else { self.addresses() };
         let proxy = network.endpoint.is_none().then(|| script::proxy_configuration(servers, network.port));
-        Ok(Script { properties: &self.properties, node, step, proxy, follows, files }.render())
+        Ok(Script { properties: registration.properties, node, step, proxy, follows, files }.render())
     }
 }

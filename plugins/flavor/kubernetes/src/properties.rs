@@ -51,6 +51,9 @@ pub(crate) struct Fields {
     /// Makes new machines fetch their boot steps and keys from the managers, and install containerd and Kubernetes on Debian or
     /// Ubuntu. Set it to `{}` for the defaults.
     pub(crate) boot_service: Option<spi::boot::BootService>,
+    /// With `BootService`: encrypts Secrets, gives the kubelets signed certificates, and adds an audit log and other safe settings.
+    /// Set it in every group of the cluster. It cannot be undone.
+    pub(crate) hardened: bool,
     /// With `BootService`: mirrors and checksums for the installation.
     pub(crate) install: install::Install,
     /// For the control plane: the address of a load balancer or a DNS name for the API servers, as `HOST:PORT`. By default, each

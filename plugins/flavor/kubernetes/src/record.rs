@@ -24,6 +24,26 @@ pub(crate) struct Record {
     /// The addresses of etcd's voters at the latest review. They differ from the group's while its `LogicalIDs` change.
     #[serde(default)]
     pub(crate) voters: Vec<IpAddr>,
+    #[serde(default, skip_serializing_if = "Hardening::has_not_begun")]
+    pub(crate) hardening: Hardening,
+}
+
+/// The steps of hardening that depend on other machines. None is ever undone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Hardening {
+    /// Every API server has the key, so they may encrypt.
+    pub(crate) encrypts_secrets: bool,
+    /// No Secret is stored in plain text.
+    pub(crate) has_rewritten_secrets: bool,
+    /// Every kubelet asks for a signed certificate, so the API servers may verify them.
+    pub(crate) verifies_kubelets: bool,
+}
+
+impl Hardening {
+    pub(crate) fn has_not_begun(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -54,9 +54,13 @@ pub(crate) fn etcd_findings(membership: &Membership) -> Vec<Finding> {
 
 impl Cluster<'_> {
     pub(crate) async fn review(&self) -> Review {
-        let (mut review, programs, images) =
-            tokio::join!(self.review_group(), self.check_downloads(), self.check_images());
-        review.findings.extend(programs.into_iter().chain(images));
+        let (mut review, programs, images, kubelets) = tokio::join!(
+            self.review_group(),
+            self.check_downloads(),
+            self.check_images(),
+            self.review_serving_certificates()
+        );
+        review.findings.extend(programs.into_iter().chain(images).chain(kubelets));
         review
     }
 
@@ -139,8 +143,10 @@ impl Cluster<'_> {
                 "create a new cluster with a range outside the machines' network",
             ));
         }
-        self.store(&Record { turn, voters, ..record.clone() });
-        review.findings.extend(self.review_certificates(&membership).await);
+        let ((hardening, unfinished), certificates) =
+            tokio::join!(self.review_hardening(record, &membership), self.review_certificates(&membership));
+        self.store(&Record { turn, voters, hardening, ..record.clone() });
+        review.findings.extend(certificates.into_iter().chain(unfinished));
         self.check_can_replace(review).await;
         let followed =
             if self.proxies_follow() { self.review_proxies(&membership, review).await } else { Ok(()) };

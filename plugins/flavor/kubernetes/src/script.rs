@@ -20,6 +20,9 @@ const OWN_ADDRESS: &str = "\"${INFRAKIT_ADDRESS:?this machine has no route to a 
 const REPORT: &str = "/var/lib/infrakit-boot/report-kubernetes <<END\n";
 /// The boot service runs that script with the user's proxy, which need not reach the API. User data has no room for both forms.
 const BOOT_SERVICE_REPORT: &str = "\"$INFRAKIT_BOOT_DIR/report-kubernetes\" <<END\nexport NO_PROXY=*\n";
+/// An image that brings its own kubelet may lack the second file.
+const RESTRICT_KUBELET_FILES: &str =
+    "chmod 600 /var/lib/kubelet/config.yaml /etc/systemd/system/kubelet.service.d/10-kubeadm.conf || :\n";
 /// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
 pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
 
@@ -74,6 +77,9 @@ impl Script<'_> {
         if self.follows {
             self.files.push((format!("{DIRECTORY}/follow.sh"), kit::boot::minify(FOLLOW)));
             finish = kit::boot::minify(START_FOLLOWING);
+        }
+        if fields.hardened {
+            finish += RESTRICT_KUBELET_FILES;
         }
         for (number, add_on) in
             fields.kube_add_ons.iter().enumerate().filter(|_| self.step != Step::JoinWorker)

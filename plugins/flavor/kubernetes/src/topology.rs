@@ -27,6 +27,8 @@ struct Summary {
     /// For each add-on with a URL, a hash of the URL and its checksum. The URL may contain a password.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     add_on_files: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_hardened: bool,
 }
 
 pub(crate) fn scope_name(cluster: &str) -> String {
@@ -43,6 +45,7 @@ pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
         add_on_files: files
             .map(|(name, it)| (name.clone(), short_hash(&format!("{} {}", it.url, it.sha256))))
             .collect(),
+        is_hardened: properties.fields.hardened,
     })
     .unwrap_or_default();
     let mut scope = Scope::new(scope_name(&properties.cluster), summary);
@@ -69,6 +72,8 @@ pub(crate) struct Group {
     /// `None` if the group has logical IDs.
     pub(crate) roster: Option<Roster>,
     pub(crate) image_repository: Option<String>,
+    /// Its spec is, and so are the templates of its members.
+    is_hardened: bool,
     pub(crate) rolling: bool,
     pub(crate) destroying: bool,
 }
@@ -126,6 +131,10 @@ impl Topology {
                 size: peer.allocation.count(),
                 roster: Roster::of(peer),
                 image_repository,
+                is_hardened: [&peer.target, &peer.running]
+                    .into_iter()
+                    .flat_map(|scopes| summaries(scopes, Some(&name)))
+                    .all(|(_, it)| it.is_hardened),
                 rolling,
                 destroying,
             })
@@ -139,6 +148,14 @@ impl Topology {
 
     pub(crate) fn control_plane(&self) -> Option<&Group> {
         self.with_role(Role::ControlPlane).next()
+    }
+
+    pub(crate) fn is_hardened(&self) -> bool {
+        self.0.iter().all(|it| it.is_hardened)
+    }
+
+    pub(crate) fn is_rolling(&self) -> bool {
+        self.0.iter().any(|it| it.rolling)
     }
 
     /// What is wrong with the named group among the others.

@@ -330,8 +330,11 @@ impl Fields {
             ));
         }
         problems.extend(super::add_ons::problems(&self.add_ons));
-        if self.cloud_provider.is_some() && self.boot_service.is_none() {
-            problems.push(problem("CloudProvider", "this field needs BootService", "add `BootService: {}`"));
+        for (field, is_set) in [("CloudProvider", self.cloud_provider.is_some()), ("Hardened", self.hardened)]
+        {
+            if is_set && self.boot_service.is_none() {
+                problems.push(problem(field, "this field needs BootService", "add `BootService: {}`"));
+            }
         }
         problems.extend(self.kubeadm.problems());
         problems.extend(self.install.problems(version.ok(), self.boot_service.as_ref()));
