@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from xmlrpc.server import SimpleXMLRPCServer
 
 from acknowledgements import start_recorder
@@ -28,13 +29,29 @@ KUBELET_THRESHOLDS = {
 printf '%s\\n' 'evictionHard: {nodefs.available: 1Gi}' 'imageGCHighThresholdPercent: 100' >>$config
 """,
 }
+DIGESTS = Path(__file__).parents[3] / "plugins/kit/blueprint/src/cloud_controller/digests.txt"
+# No stand-in has the vendor's digest, so the mirror cannot serve a pinned image. The kubelet finds a local image by its name alone.
+PINNED_IMAGES = {
+    "usr/local/lib/systemd/system/kubelet.service.d/pinned.conf": "[Service]\nExecStartPre=-sh /usr/local/lib/lab-pinned-images\n",
+    "usr/local/lib/lab-digests": DIGESTS.read_text(),
+    "usr/local/lib/lab-pinned-images": """grep -q cloud-provider=external /etc/systemd/system/kubelet.service.d/10-kubeadm.conf || exit 0
+[ -e /etc/kubernetes/pki/ca.key ] || only=csi-driver
+images() { ctr -n k8s.io images "$@"; }
+present=$(images ls -q)
+grep "^registry.*${only:-}" /usr/local/lib/lab-digests | while IFS=@ read -r image digest; do
+    case $present in *"$digest"*) continue ;; esac
+    case $present in *"${image%:*}:lab"*) ;; *) images pull "${image%:*}:lab" >/dev/null && present="$present ${image%:*}:lab" ;; esac
+    images tag "${image%:*}:lab" "${image%:*}@$digest"
+done
+""",
+}
 
 
 def act(verb, server):
     sys.stdout.write(f"{time.strftime('%T')} {verb} {server.id} {server.private} {server.public}\n")
     sys.stdout.flush()
     if verb == "start" and not (STATE / server.id).exists():
-        for path, text in (RESOLVER | KUBELET_THRESHOLDS | server.files).items():
+        for path, text in (RESOLVER | KUBELET_THRESHOLDS | PINNED_IMAGES | server.files).items():
             file = STATE / server.id / "upper" / path
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text)

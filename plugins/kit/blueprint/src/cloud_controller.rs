@@ -69,15 +69,43 @@ impl Program<'_> {
     }
 }
 
+/// Pins the images that `digests.txt` lists.
+fn with_digests(manifest: String) -> String {
+    let pins = include_str!("cloud_controller/digests.txt").lines().filter_map(|it| it.split_once('@'));
+    pins.fold(manifest, |text, (image, digest)| {
+        text.replace(&format!("image: {image}\n"), &format!("image: {image}@{digest}\n"))
+    })
+}
+
 impl AddOns<'_> {
     /// The entries for the flavor's `AddOns`.
-    pub fn render(&self) -> Value {
+    pub fn render(&self, cluster: &Cluster) -> Value {
         let controller = self.controller.fill(include_str!("cloud_controller/controller.yaml"), "CONTROLLER");
         let driver = include_str!("cloud_controller/csi-driver.yaml")
             .replace("DRIVER_NAME", self.driver)
             .replace("CLASS_NAME", self.storage_class)
             .replace("CLASS_PARAMETERS", &self.storage_parameters.to_string());
         let driver = self.driver_node.fill(&self.driver_controller.fill(&driver, "CONTROLLER"), "NODE");
+        let [controller, driver] =
+            [controller, driver].map(|it| if cluster.is_hardened() { with_digests(it) } else { it });
         json!({"cloud-controller": {"Manifest": controller}, "csi-driver": {"Manifest": driver}})
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::versions::VERSIONS;
+
+    use super::*;
+
+    #[test]
+    fn every_aws_controller_and_every_sidecar_on_the_control_plane_has_a_digest() {
+        let image = "registry.k8s.io/provider-aws/cloud-controller-manager";
+        let mut manifest = include_str!("cloud_controller/csi-driver.yaml").to_owned();
+        manifest
+            .extend(VERSIONS.kubernetes.iter().map(|it| format!("image: {image}:{}\n", it.aws_controller)));
+        let manifest = with_digests(manifest);
+        let by_tag = manifest.lines().filter(|it| it.contains("registry.k8s.io") && !it.contains("@sha256:"));
+        assert_eq!(Vec::from_iter(by_tag.filter(|it| !it.contains("csi-node-driver-registrar"))), [""; 0]);
     }
 }

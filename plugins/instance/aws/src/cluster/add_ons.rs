@@ -5,7 +5,9 @@ use blueprint::cloud_controller::{AddOns, Program, volume_tags};
 use model::versions::VERSIONS;
 use serde_json::{Value, json};
 
-const DRIVER: &str = "public.ecr.aws/ebs-csi-driver/aws-ebs-csi-driver:v1.53.0";
+/// The vendor publishes its digests only for this registry.
+const DRIVER: &str = "registry.k8s.io/provider-aws/aws-ebs-csi-driver:v1.53.0";
+const UNHARDENED_DRIVER: &str = "public.ecr.aws/ebs-csi-driver/aws-ebs-csi-driver:v1.53.0";
 /// The value of [`cluster_tag`].
 pub(super) const OWNED: &str = "owned";
 
@@ -24,6 +26,7 @@ pub(super) fn of(name: &str, cluster: &Cluster) -> Value {
     };
     let version = &VERSIONS.components(cluster.kubernetes_version().unwrap_or_default()).aws_controller;
     let controller = format!("registry.k8s.io/provider-aws/cloud-controller-manager:{version}");
+    let driver = if cluster.is_hardened() { DRIVER } else { UNHARDENED_DRIVER };
     AddOns {
         controller: program(
             controller.as_str(),
@@ -31,12 +34,12 @@ pub(super) fn of(name: &str, cluster: &Cluster) -> Value {
         ),
         driver: "ebs.csi.aws.com",
         driver_controller: program(
-            DRIVER,
+            driver,
             json!(["controller", ENDPOINT, format!("--extra-tags={}", volume_tags(name))]),
         ),
-        driver_node: program(DRIVER, json!(["node", ENDPOINT])),
+        driver_node: program(driver, json!(["node", ENDPOINT])),
         storage_class: "gp3",
         storage_parameters: json!({"type": "gp3", "encrypted": "true"}),
     }
-    .render()
+    .render(cluster)
 }

@@ -53,5 +53,5 @@ pub(super) fn of(name: &str, cluster: &Cluster) -> Value {
         storage_class: "hcloud-volumes",
         storage_parameters: json!({"csi.storage.k8s.io/fstype": "ext4"}),
     }
-    .render()
+    .render(cluster)
 }
