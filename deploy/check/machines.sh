@@ -93,6 +93,7 @@ suite_cluster_trials() {
     cluster_trials aws swarm 1+0 kills
     cluster_trials hetzner kubernetes 1+1 upgrade full-disk
     cluster_trials hetzner kubernetes 1+1 cloud-controller
+    cluster_trials hetzner kubernetes 1+1 harden delete
     cluster_trials aws kubernetes 1+0 cloud-controller
     cluster_trials hetzner swarm 3+2 versus-script lose-everything
     cluster_trials aws kubernetes 3+0 load-balancer create lose-everything

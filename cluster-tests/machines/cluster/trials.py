@@ -20,6 +20,7 @@ from cloud_controller import cloud_controller
 from data_events import data
 from first_run import blocked_addresses, lost_overlay, sold_out
 from host_keys import host_keys
+from hardening import harden
 from kills import interrupted_delete, kills
 from many_workers import many_workers
 from new_program import new_program
@@ -30,7 +31,7 @@ from support import say
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
-ALL += [closed_ports, life.full_disk, life.versus_script, cloud_controller, kills, many_workers, new_program]
+ALL += [closed_ports, life.full_disk, life.versus_script, cloud_controller, harden, kills, many_workers, new_program]
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
