@@ -10,6 +10,8 @@ from pathlib import Path
 
 LAB = Path(os.environ["LAB"])
 STATE = LAB / os.environ["CLOUD"]
+# Every image of cloud-stand-in has the same program, which cluster/controllers.py tells apart by its arguments.
+ALIASES = {"kube-network-policies": "csi-resizer"}
 
 
 class Files(SimpleHTTPRequestHandler):
@@ -27,8 +29,9 @@ class Files(SimpleHTTPRequestHandler):
             return str(own)
         path = re.sub(r"^/v2/.*/blobs/", "/blobs/", path)
         if image := re.match(r"/v2/(.*/)?([^/]+)/manifests/([^?]*)", path):
-            exact = LAB / f"www/manifests/{image[2]}@{image[3]}"
-            return str(exact if exact.exists() else exact.with_name(image[2]))
+            name = ALIASES.get(image[2], image[2])
+            exact = LAB / f"www/manifests/{name}@{image[3]}"
+            return str(exact if exact.exists() else exact.with_name(name))
         return super().translate_path(re.sub(r"^/v2/$", "/", re.sub(r"^/core.*/deb/", "/kubernetes/", path)))
 
     def guess_type(self, path):

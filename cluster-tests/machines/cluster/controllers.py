@@ -14,8 +14,9 @@ from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from kubernetes_api import is_ready
+from network_policies import enforce_policies
 from support import check
-from topology import BROKEN_CONTROLLER, INTERNET, STATE
+from topology import BROKEN_CONTROLLER, CLUSTER_TAG, GROUP_TAG, INTERNET, STATE
 from vendor_controllers import Service, require
 
 TAINT, ZONE = "node.cloudprovider.kubernetes.io/uninitialized", "topology.kubernetes.io/zone"
@@ -26,14 +27,14 @@ LEADER = threading.Lock()
 
 
 def client(server, token):
-    """Calls the API server on the container's own machine."""
+    """Calls the API server on this machine."""
     tls = ssl.create_default_context(cafile=STATE / server.id / "upper/etc/kubernetes/pki/ca.crt")
 
     def call(path, method="GET", body=None):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {token}", "Content-Type": kind}
         with closing(HTTPSConnection(server.private, 6443, timeout=10, source_address=(INTERNET, 0), context=tls)) as connection:
-            connection.request(method, f"/api/v1/{path}", body and json.dumps(body), headers)
+            connection.request(method, path if path.startswith("/") else f"/api/v1/{path}", body and json.dumps(body), headers)
             reply = connection.getresponse()
             document = json.load(reply)
         check(reply.status < 300, f"{method} {path}: {document.get('message')}")
@@ -105,6 +106,8 @@ class Container(BaseHTTPRequestHandler):
                 self.repeat(run_controller, report)
             elif report["argument"][0] in ("controller", "-controller"):
                 self.repeat(run_driver, report)
+            elif report["argument"][0] == "/bin/netpol":
+                self.enforce(report)
             else:
                 time.sleep(4 * REPORT_LIFETIME)
         except (KeyError, ValueError):
@@ -116,6 +119,18 @@ class Container(BaseHTTPRequestHandler):
             self.send_response(200)
             self.end_headers()
             self.wfile.write(problem.encode())
+
+    def enforce(self, report):
+        with self.server.account.lock:
+            servers = list(self.server.account.servers())
+        own = next(it for it in servers if self.client_address[0] in (it.private, it.public))
+        group = f"{own.tags.get(CLUSTER_TAG)}-control-plane"
+        # A machine that is down must not be asked every time.
+        control_plane = [it for it in servers if it.tags.get(GROUP_TAG) == group]
+        kube = client(control_plane[int(time.monotonic()) % len(control_plane)], report["token"][0])
+        for _ in range(3):
+            enforce_policies(kube, own)
+            time.sleep(REPORT_LIFETIME / 3)
 
     def repeat(self, action, report):
         account, end = self.server.account, time.monotonic() + REPORT_LIFETIME

@@ -55,7 +55,8 @@ def run_drill(command, succeeds, meanwhile=lambda _: None):
 def drill(cluster):
     steps = run_drill(write_file(cluster, QUICK), succeeds=True)
     skipped = [name for name, it in steps.items() if it["result"] == "skipped"]
-    check(skipped == ["kill-leader"] * (cluster.managers == 1), f"it has skipped {skipped}")
+    expected = ["network-policy"] * (not cluster.is_kubernetes) + ["kill-leader"] * (cluster.managers == 1)
+    check(skipped == expected, f"it has skipped {skipped}")
     unchecked = [name for name, it in steps.items() if name not in skipped and "the local volume has" not in it["message"]]
     check(unchecked == ["check", "destroy-control-plane", "delete"], f"the local volume was not checked after {unchecked}")
     times = ", ".join(f"{name} {it['seconds']} s" for name, it in steps.items() if name not in skipped)

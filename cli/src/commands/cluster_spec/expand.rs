@@ -23,6 +23,7 @@ const FIRST_LAYOUT: &str = "1";
 const PINNED_LAYOUT: &str = "2";
 const HARDENED_LAYOUT: &str = blueprint::Cluster::HARDENED_LAYOUT;
 const FLANNEL: &str = include_str!("flannel.yaml");
+const NETWORK_POLICIES: &str = include_str!("network-policies.yaml");
 
 /// Keys in `Resolved`.
 pub(crate) const SSH_KEY: &str = blueprint::Cluster::SSH_KEY;
@@ -87,16 +88,11 @@ impl ClusterFile {
         let set = Vec::from_iter(
             self.plugin.variables.iter().map(String::as_str).filter(|it| self.variable(it).is_some()),
         );
-        let runs_pods = self
-            .cluster
-            .workers
-            .iter()
-            .all(|it| it.size.min() == 0 || !it.gpus.is_null() || it.taints.is_some());
         let defaults = [
             (LAYOUT_KEY, FIRST_LAYOUT.to_owned()),
             (SSH_KEY, key),
             (VARIABLES, set.join(" ")),
-            (RUNS_PODS, runs_pods.to_string()),
+            (RUNS_PODS, self.cluster.workers.is_empty().to_string()),
         ];
         for (name, value) in defaults {
             self.cluster.resolved.entry(name.to_owned()).or_insert(value);
@@ -312,6 +308,7 @@ impl ClusterFile {
                 let own = json!({
                     "KubeClusterID": self.name,
                     "Version": self.release(),
+                    "Hardened": cluster.is_hardened().then_some(true),
                     "Install": self.pinned_install(pool),
                     "PodSubnet": range(pod_subnet),
                     "ServiceSubnet": range(service_subnet),
@@ -342,7 +339,9 @@ impl ClusterFile {
             && is_control_plane
         {
             let flannel = FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string());
-            cni = json!(has_cni.then(|| json!({"AddOns": {"flannel": {"Manifest": flannel}}})));
+            let policies = cluster.is_hardened().then(|| json!({"Manifest": NETWORK_POLICIES}));
+            let built_in = json!({"flannel": {"Manifest": flannel}, "network-policies": policies});
+            cni = json!(has_cni.then(|| json!({"AddOns": built_in})));
             add_ons = json!(self.packed_add_ons().as_object().map(|it| json!({"AddOns": replacing(it)})));
         }
         // As patches, these also lose their null fields.

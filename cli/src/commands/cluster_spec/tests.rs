@@ -128,6 +128,33 @@ async fn only_a_hardened_cluster_gets_a_firewall_and_its_sources_are_in_no_templ
 }
 
 #[tokio::test]
+async fn the_control_plane_of_a_new_cluster_runs_pods_only_without_any_pool() {
+    for (workers, runs_pods) in [
+        ("{a: {Size: 2, Taints: []}}", false),
+        ("{a: {Max: 10}}", false),
+        ("{a: {Size: 0}}", false),
+        ("{}", true),
+    ] {
+        let draft = expand(&FILE.replace("\n    general: {Size: 2}", &format!(" {workers}"))).await.unwrap();
+        let flavor = draft.specs[0].template.flavor.properties.as_json();
+        assert_eq!(flavor.contains("\"Taints\""), runs_pods, "{workers}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_hardened_cluster_with_the_built_in_cni_enforces_network_policies() {
+    for (text, expected) in [
+        (FILE.to_owned(), true),
+        (FILE.replace("1.34.3", "1.34.3, CNI: none"), false),
+        (format!("{FILE}options: {{Resolved: {{Layout: '1'}}}}"), false),
+    ] {
+        let draft = expand(&text).await.unwrap();
+        let flavor = draft.specs[0].template.flavor.properties.as_json();
+        assert_eq!(flavor.contains("network-policies"), expected, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn the_choice_of_backups_changes_no_template() {
     let default = expand(FILE).await.unwrap();
     for backups in ["none", "{Keep: 2}", "{To: s3://bucket}"] {

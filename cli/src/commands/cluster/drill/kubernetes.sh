@@ -35,6 +35,35 @@ break_node() { systemctl -q disable kubelet; sync -f /etc; stop_node; }
 break_host() { break_node; }
 repair_node() { systemctl -q enable --now kubelet; }
 
+deploy_server() { # image
+    kube apply --server-side --validate=false --filename - <<END
+apiVersion: v1
+kind: Pod
+metadata: {name: infrakit-drill-policy, labels: {app: infrakit-drill-policy}}
+spec:
+  tolerations: [{operator: Exists}]
+  terminationGracePeriodSeconds: 0
+  containers: [{name: drill, image: "$1", command: [sh, -c, "cd /tmp && seq 1 >index.html && exec httpd -f -p 8080"]}]
+END
+}
+isolate_server() {
+    kube apply --server-side --validate=false --filename - <<END
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: infrakit-drill-policy}
+spec: {podSelector: {matchLabels: {app: infrakit-drill-policy}}, policyTypes: [Ingress]}
+END
+}
+remove_policy_test() { kube delete "$1" infrakit-drill-policy --ignore-not-found --wait=false; } # kind
+# The answer comes from within the client's pod, so a failure of kubectl is neither of the two.
+server_is() { # reachable or blocked
+    address=$(kube get pod infrakit-drill-policy --output 'jsonpath={.status.podIP}')
+    [ -n "$address" ] || { echo "the test server has not started" >&2; exit 1; }
+    fetch="timeout 4 wget -Y off -O /dev/null http://$address:8080/ 2>/dev/null"
+    found=$(kube exec deployment/infrakit-drill -- sh -c "if $fetch; then echo reachable; else echo blocked; fi")
+    [ "$found" = "$1" ] || { echo "the test server is $found; check the pods of the add-ons flannel and network-policies" >&2; exit 1; }
+}
+
 # The reset of a host empties this directory.
 volumes=/var/lib/kubelet
 identify_node() { hostname -I; }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::proto as pb;
-use blueprint::{NodePool, group_name};
+use blueprint::{NodePool, Orchestrator, group_name};
 use model::Description;
 use template::shell_quote;
 use tokio::time::{sleep, timeout};
@@ -31,6 +31,7 @@ const CONSENT: &str = "--allow-data-loss";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Create,
+    NetworkPolicy,
     KillWorker,
     KillLeader,
     BadChange,
@@ -40,8 +41,9 @@ pub(super) enum Step {
 }
 
 impl Step {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Create,
+        Self::NetworkPolicy,
         Self::KillWorker,
         Self::KillLeader,
         Self::BadChange,
@@ -53,6 +55,7 @@ impl Step {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Create => "create",
+            Self::NetworkPolicy => "network-policy",
             Self::KillWorker => "kill-worker",
             Self::KillLeader => "kill-leader",
             Self::BadChange => "bad-change",
@@ -102,7 +105,12 @@ impl<'a> Scenario<'a> {
     }
 
     pub(super) fn reason_to_skip(&self, step: Step) -> Option<&'static str> {
+        let has_built_in_cni =
+            matches!(self.file.cluster.orchestrator, Orchestrator::Kubernetes { has_cni: true, .. });
         match step {
+            Step::NetworkPolicy if !has_built_in_cni => {
+                Some("the cluster does not have Kubernetes' built-in CNI")
+            }
             Step::KillWorker if self.pool().is_control_plane() => Some("the cluster has no workers"),
             Step::KillLeader if self.file.cluster.control_plane.size.min() == 1 => {
                 Some("a control plane of 1 cannot heal itself")
@@ -119,6 +127,7 @@ impl<'a> Scenario<'a> {
     pub(super) async fn run(&mut self, step: Step) -> Result<String, Failure> {
         let outcome = match step {
             Step::Create => self.create().await,
+            Step::NetworkPolicy => self.check_network_policy().await,
             Step::KillWorker => self.kill_worker().await,
             Step::KillLeader => self.kill_leader().await,
             Step::BadChange => self.apply_bad_change().await,
@@ -292,6 +301,22 @@ impl<'a> Scenario<'a> {
             self.start_volume().await;
         }
         Ok(format!("created cluster `{}`", self.file.name))
+    }
+
+    /// The server has to answer before and afterwards, so that a broken network cannot pass for a policy.
+    async fn check_network_policy(&mut self) -> Result<String, Failure> {
+        self.call_with_image("the policy's test server exists", "deploy_server").await;
+        for (what, command) in [
+            ("a pod reaches the test server", "server_is reachable"),
+            ("the NetworkPolicy exists", "isolate_server"),
+            ("the NetworkPolicy blocks the test server", "server_is blocked"),
+            ("the NetworkPolicy is removed", "remove_policy_test networkpolicy"),
+            ("a pod reaches the test server again", "server_is reachable"),
+            ("the test server is removed", "remove_policy_test pod"),
+        ] {
+            self.until(what, async |it| it.workload.call(command).await).await;
+        }
+        Ok("a NetworkPolicy blocked a pod until it was removed".to_owned())
     }
 
     /// The provider keeps listing the machine as running, so only health checks and healing can bring the node back.
