@@ -20,7 +20,7 @@ select_part() {
         kubernetes)
             units=(kubelet kubernetes-proxy-update kubernetes-proxy) packages=(containerd containernetworking-plugins conntrack haproxy)
             links='cni0|flannel.*|cilium_.*|vxlan.*calico|kube-.*'
-            paths=(/etc/{kubernetes,cni,containerd} /opt/cni /var/lib/{kubelet,etcd,cni,infrakit-kubernetes} /var/log/{pods,containers}
+            paths=(/etc/{kubernetes,cni,containerd} /opt/cni /var/lib/{kubelet,etcd,cni,infrakit-kubernetes} /var/log/{pods,containers,kubernetes-audit}
                 /run/flannel /usr/local/bin/{kube{adm,let,ctl},.kube{adm,let,ctl}.new} /etc/sysctl.d/{zz-kubernetes,60-kubernetes-limits}.conf
                 /usr/local/bin/{containerd{,-shim-runc-v2},ctr,runc}{,.new} /etc/systemd/system/containerd.service{,.d/kubernetes-runtime.conf}
                 /etc/{modules-load.d,systemd/networkd.conf.d,systemd/system/containerd.service.d}/kubernetes.conf) ;;
