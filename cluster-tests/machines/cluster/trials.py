@@ -24,6 +24,7 @@ from hardening import harden
 from kills import interrupted_delete, kills
 from many_workers import many_workers
 from new_program import new_program
+from no_secrets import no_secrets
 from only_ssh import only_ssh
 from own_ssh import own_ssh
 from subject import ACCOUNT, Cluster, on
@@ -37,6 +38,7 @@ ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, 
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
 ALL += [host_keys]
+ALL += [no_secrets]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 

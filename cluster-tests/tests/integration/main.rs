@@ -16,6 +16,7 @@ mod hostile;
 mod identity;
 mod images;
 mod inspection;
+mod masks;
 mod members;
 mod mux;
 mod networks;

@@ -116,6 +116,19 @@ async fn no_failing_call_reveals_a_secret_or_a_join_token_or_forges_a_line() {
     assert!(seen.contains("[secret a] [secret b] [secret join-token]"), "{seen}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_members_log_does_not_depend_on_a_secret_that_it_was_not_given() {
+    let cluster = Cluster::of(1).await;
+    run(&cluster, "secret set other", "a-correct-guess");
+    cluster
+        .commit(&cluster_tests::group("web", 1, "v1").replace("hi]", "a-correct-guess]"))
+        .await
+        .expect("it is accepted");
+    cluster.settles("web", 1).await;
+    let log = run(&cluster, "instance logs web/0", "");
+    assert!(log.contains("a-correct-guess"), "{log}");
+}
+
 /// Logs in with a new token, and returns a function that runs commands as that user.
 fn log_in<'a>(cluster: &'a Cluster, options: &str, name: &str) -> impl Fn(&str, &str) -> String + use<'a> {
     let token = run(cluster, &format!("token create {options}"), "");
