@@ -109,18 +109,17 @@ def published_site(cluster):
         yield
 
 
-def disturb_host_firewall(cluster):
+def disturb_host_firewall(server):
     """Debian's nftables.service flushes every table. The reboot also gives the runtime its own rules back."""
-    for server in cluster.servers():
-        for verb in ("start", "reload", "restart"):
-            on(server, f"systemctl {verb} nftables" + " && systemctl enable nftables" * (verb == "start"))
-            until(f"the table is back after a {verb} of nftables.service", lambda it=server: nft(it, "list table inet infrakit"), 20)
-        boot_id = "cat /proc/sys/kernel/random/boot_id"
-        before = on(server, boot_id)
-        ACCOUNT.reboot(server["id"])
-        until("the machine has rebooted", lambda it=server, before=before: on(it, boot_id) != before, 120)
-        until("the machine has started its services", lambda it=server: on(it, "systemctl disable nftables; systemctl is-active multi-user.target"), 120)
-    until("the cluster is whole", cluster.check_whole, 600, 3)
+    for verb in ("start", "reload", "stop"):
+        on(server, f"systemctl {verb} nftables")
+        nft(server, "list table inet infrakit")
+    boot_id = "cat /proc/sys/kernel/random/boot_id"
+    before = on(server, f"systemctl -q enable nftables && {boot_id}")
+    ACCOUNT.reboot(server["id"])
+    until("the machine has rebooted", lambda: on(server, boot_id) != before, 120)
+    until("the machine has started its services", lambda: on(server, "systemctl is-active multi-user.target"), 180)
+    on(server, "systemctl disable nftables")
 
 
 def check_without_sources(cluster, spec):
@@ -150,7 +149,9 @@ def closed_ports(cluster):
     with published_site(cluster):
         result = f"none of {check_closed(cluster)} TCP and UDP ports is reachable from a foreign address, and a published site is"
         if not cluster.has_firewall:
-            disturb_host_firewall(cluster)
+            for server in cluster.servers():
+                disturb_host_firewall(server)
+            until("the cluster is whole", cluster.check_whole, 600, 3)
             check_closed(cluster)
             result += "; the same after a flush and a reboot; no other port is filtered"
     if not cluster.creates_network:

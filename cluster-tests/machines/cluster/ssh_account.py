@@ -13,7 +13,7 @@ from topology import STATE, Server, public_address
 
 # A host that has been reset has none of these.
 TRACES = ["docker/swarm/docker-state.json", "upper/etc/kubernetes/*.conf", "upper/var/lib/infrakit/*", "upper/var/lib/infrakit-boot/*"]
-TRACES += ["upper/etc/systemd/system/infrakit-firewall.service"]
+TRACES += ["upper/etc/systemd/system/infrakit-firewall.service", "upper/etc/systemd/system/nftables.service.d/*"]
 
 
 def claim(server):

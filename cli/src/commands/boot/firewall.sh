@@ -6,13 +6,17 @@ file=/var/lib/infrakit-boot/firewall.nft unit=/etc/systemd/system/infrakit-firew
 install_firewall() {
   command -v nft >/dev/null || apt_install --no-install-recommends nftables
   nft=$(command -v nft)
-  # nftables.service flushes every table when it starts or reloads, so this unit follows it.
+  # nftables.service flushes every table when it starts, reloads or stops.
+  write_file /etc/systemd/system/nftables.service.d/infrakit.conf <<END
+[Service]
+ExecStartPost=-$nft -f $file
+ExecReload=-$nft -f $file
+ExecStopPost=-$nft -f $file
+END
   write_file $unit <<END
 [Unit]
 Description=Closes the cluster's ports to other addresses
 After=nftables.service
-PartOf=nftables.service
-ReloadPropagatedFrom=nftables.service
 Before=containerd.service docker.service kubelet.service infrakit.service
 [Service]
 Type=oneshot

@@ -11,7 +11,8 @@ select_part() {
             paths=(/var/lib/infrakit{,-backups,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
                 /lib/systemd/system/infrakit{,-plugins}.service
                 /lib/systemd/system/infrakit-backup{.socket,@.service} /etc/systemd/system/sockets.target.wants/infrakit-backup.socket
-                /etc/sudoers.d/infrakit-admin /home/infrakit-admin/.ssh /etc/ssh/sshd_config.d/00-infrakit.conf) ;;
+                /etc/sudoers.d/infrakit-admin /home/infrakit-admin/.ssh /etc/ssh/sshd_config.d/00-infrakit.conf
+                /etc/systemd/system/nftables.service.d/infrakit.conf) ;;
         swarm)
             units=(infrakit-gpus infrakit-reconnect) links='docker_gwbridge'
             packages=(docker.io docker-cli containerd docker-ce docker-ce-cli containerd.io)
