@@ -19,8 +19,8 @@ from closed_ports import closed_ports
 from cloud_controller import cloud_controller
 from data_events import data
 from first_run import blocked_addresses, lost_overlay, sold_out
-from host_keys import host_keys
 from hardening import harden
+from host_keys import host_keys
 from kills import interrupted_delete, kills
 from many_workers import many_workers
 from new_program import new_program
