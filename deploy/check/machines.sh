@@ -6,7 +6,8 @@ need_lab() {
     has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
     need_python_packages "${cache:?}/grpcio" grpcio==1.86.1
     export LAB=$cache/machines INFRAKIT_TEST_GRPCIO=$cache/grpcio/bin/python
-    cluster-tests/machines/build
+    # A second build would remove the files of one that is still running.
+    flock --close "$LAB.lock" cluster-tests/machines/build
 }
 
 # Builds a cluster in a cloud of its own, and runs the named trials, or all. FIRST_PROGRAM may name a release that builds the cluster.
