@@ -1,5 +1,6 @@
 """The trial of SSH host keys: a first login needs no confirmation, and a server with another key gets nothing."""
 
+import base64
 import json
 import shutil
 from contextlib import contextmanager
@@ -54,7 +55,8 @@ def host_keys(cluster):
     cluster.ensure()
     [manager], worker = cluster.servers(CONTROL_PLANE), cluster.servers(POOL)[0]
     for it in (manager, worker):
-        check(slot_of(cluster, it)["hostKey"] == fingerprint(it), f"{it['private']} does not have the key in its tag")
+        digest = base64.b32decode(it["tags"]["infrakit.host-key"].upper() + "====")
+        check(f"SHA256:{base64.b64encode(digest).decode()}" == f"{fingerprint(it)}=", f"{it['private']} does not have the key in its tag")
         line = on(it, "sed -n 4p /etc/ssh/ssh_host_ed25519_key").strip()
         check(not on(it, f"grep -rlF '{line}' /var/lib/cloud /var/lib/infrakit-boot", codes=[0, 1]), "the user data or the log has the key")
 
