@@ -43,16 +43,16 @@ fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     Vec::from_iter(items.into_iter().map(|it| it.to_string())).join(", ")
 }
 
-/// The sets `NAME4` and `NAME6`.
+/// The sets `NAME4` and `NAME6`. They use `typeof`, because a set with `type` from nft 1.1.3 crashes the nft 1.0 of a pod on that node.
 fn address_sets(name: &str, ranges: &Vec<IpNet>) -> String {
     // nftables refuses ranges that overlap.
     let (v4, v6): (Vec<_>, Vec<_>) = IpNet::aggregate(ranges).into_iter().partition(|it| it.addr().is_ipv4());
-    let set = |(version, ranges): (u8, Vec<IpNet>)| {
+    let set = |(version, header, ranges): (u8, &str, Vec<IpNet>)| {
         let elements =
             if ranges.is_empty() { String::new() } else { format!(" elements = {{ {} }};", list(ranges)) };
-        format!("  set {name}{version} {{ type ipv{version}_addr; flags interval;{elements} }}\n")
+        format!("  set {name}{version} {{ typeof {header} saddr; flags interval;{elements} }}\n")
     };
-    [(4, v4), (6, v6)].map(set).concat()
+    [(4, "ip", v4), (6, "ip6", v6)].map(set).concat()
 }
 
 impl Cluster {
