@@ -39,6 +39,9 @@ WITNESS = """table ip witness {
 
 
 def nft(server, *arguments, **options):
+    """An older nft can crash on what a newer one has created, so the machine's own is preferred."""
+    if on(server, "command -v nft || :"):
+        return on(server, " ".join(["nft", *arguments]), **options)
     return run("ip", "netns", "exec", f"{STATE.name}-{server['id']}", "nft", *arguments, **options)
 
 

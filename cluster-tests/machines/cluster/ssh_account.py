@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from support import run
-from topology import STATE, Server, public_address
+from topology import MACHINE, STATE, Server, public_address
 
 # A host that has been reset has none of these.
 TRACES = ["docker/swarm/docker-state.json", "upper/etc/kubernetes/*.conf", "upper/var/lib/infrakit/*", "upper/var/lib/infrakit-boot/*"]
@@ -25,8 +25,8 @@ def claim(server):
 
 
 def has_firewall(server):
-    """A host that is off has no network namespace."""
-    return "inet infrakit" in run("ip", "netns", "exec", f"{STATE.name}-{server.id}", "nft", "list", "tables", codes=[0, 1, 255])
+    """A host that is off has no table, and neither has one that has never had nft."""
+    return "inet infrakit" in run(MACHINE, "exec", server.id, "sh", "-c", "nft list tables", codes=[0, 1, 127, 255])
 
 
 def ended_boots(server):
