@@ -348,9 +348,9 @@ def test_a_namesake_without_a_machine_is_not_deleted(front):
 
 
 @pytest.mark.parametrize(("flavor", "changes"), [("swarm", {}), ("kubernetes", KUBERNETES)])
-def test_a_file_expands_as_in_earlier_releases(front, flavor, changes):
+def test_a_new_cluster_expands_as_recorded(front, flavor, changes):
     """Another expansion would replace the machines of existing clusters. INFRAKIT_TEST_WRITE_GOLDEN=1 writes the files."""
-    operator, golden = (Operator(front), Path(__file__).parent / f"golden/hetzner-{flavor}.yaml")
+    operator, golden = (Operator(front), Path(__file__).parent / f"golden/hetzner-{flavor}-hardened.yaml")
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB"
     workers = {"general": {"Size": 2, "Type": "cx23"}, "arm": {"Max": 5, "Type": "cax11"}}
     operator.write(Provider={"Options": {}}, ControlPlane={"Type": "cx33"}, Access={"SSHKey": key}, Workers=workers, **changes)
@@ -358,3 +358,12 @@ def test_a_file_expands_as_in_earlier_releases(front, flavor, changes):
     if "INFRAKIT_TEST_WRITE_GOLDEN" in os.environ:
         golden.write_text(operator.output())
     assert list(yaml.safe_load_all(operator.output())) == list(yaml.safe_load_all(golden.read_text()))
+
+
+@pytest.mark.parametrize("flavor", ["swarm", "kubernetes"])
+def test_a_stored_cluster_that_is_not_hardened_keeps_its_expansion(front, flavor):
+    operator = Operator(front)
+    documents = list(yaml.safe_load_all((Path(__file__).parent / f"golden/hetzner-{flavor}.yaml").read_text()))
+    (operator.home / "cluster.yaml").write_text(json.dumps(documents[0]))
+    operator.run("render")
+    assert list(yaml.safe_load_all(operator.output())) == documents

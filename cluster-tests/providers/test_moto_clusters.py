@@ -358,8 +358,11 @@ def test_the_expansion_stays_the_same(account, name, fields):
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
     workers = {"cheap": {"Size": 2, "Type": "t4g.small", "Spot": True}}
     account.write(ControlPlane=BALANCED, Workers=workers, Access=ACCESS | {"SSHKey": key}, **fields)
-    rendered, golden = account.run("render"), Path(__file__).with_name(f"aws-{name}.golden.yaml")
+    rendered, golden = account.run("render"), Path(__file__).with_name(f"aws-{name}-hardened.golden.yaml")
     assert "AWS_" not in rendered.replace("AWS_REGION", "")
     if os.environ.get("INFRAKIT_UPDATE_REFERENCE"):
         golden.write_text(rendered)
     assert rendered == golden.read_text()
+    not_hardened = golden.with_name(f"aws-{name}.golden.yaml").read_text()
+    account.file.write_text(json.dumps(next(yaml.safe_load_all(not_hardened))))
+    assert account.run("render") == not_hardened
