@@ -12,7 +12,7 @@ use crate::ids::{
     Slot,
 };
 use crate::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest};
-use crate::objects::cluster::is_cluster;
+use crate::objects::cluster::{Cluster, is_cluster};
 use crate::objects::takeover::{Import, Renames};
 use crate::terraform::{StateName, Step};
 use crate::time::{Millis, Timestamp};
@@ -320,6 +320,14 @@ impl Change {
             Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
             Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,
             Change::DeclareObjects { objects, .. } if objects.iter().any(|it| !it.confirmed.is_empty()) => 5,
+            // An older manager would boot a hardened machine without its firewall.
+            Change::DeclareObjects { objects, .. }
+                if objects
+                    .iter()
+                    .any(|it| is_cluster(&it.spec.key) && it.spec.read(Cluster::read).is_hardened()) =>
+            {
+                5
+            }
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),

@@ -221,11 +221,8 @@ impl Cluster {
 
     /// What hardening gives this cluster, for plans and for `doctor`.
     pub fn hardening(&self) -> Vec<&'static str> {
-        let mut all = vec![
-            "the ports between nodes are closed to everyone else",
-            "only Access.From reaches the APIs",
-            "every machine has a verified SSH host key",
-        ];
+        let mut all =
+            vec!["the ports between nodes are closed to everyone else", "only Access.From reaches the APIs"];
         if self.is_kubernetes() {
             all.extend([
                 "Secrets are encrypted at rest",

@@ -35,7 +35,8 @@ END
   systemctl -q enable --now infrakit-firewall
   nft get element inet infrakit $set "{ $INFRAKIT_ADDRESS }" >/dev/null 2>&1 || {
     echo "the other nodes would block this machine's address, $INFRAKIT_ADDRESS; use a private network, set Provider.Network" \
-      "to the machines' range, or declare the address as the host's private_address" >&2
+      "to the machines' range, or declare the address as the host's private_address; with a firewall of your own, set" \
+      "BootService.Firewall to false" >&2
     exit 78
   }
 }

@@ -223,6 +223,12 @@ fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> Stri
             format!("\n    Options: {}", Value::Object(options))
         };
         let hint = format!("# Examples; see `infrakit explain {plugin}`. Kubernetes needs 2 CPUs and 2 GB.");
+        let hint = match has.needs_host_firewall() {
+            true => {
+                hint + "\n    # The machines need private addresses, or `Network` with the range of their addresses."
+            }
+            false => hint,
+        };
         format!("\n    Plugin: {plugin}{options}\n    {hint}\n    Properties: {properties}")
     };
     let from = format!("[{}]", Vec::from_iter(args.from.iter().map(|it| scalar(it))).join(", "));

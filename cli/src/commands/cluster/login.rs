@@ -72,7 +72,13 @@ async fn update_host_firewall(file: &ClusterFile, control_plane: &[Description])
     applied.cluster.provider.files = file.cluster.provider.files.clone();
     applied.path = file.path.clone();
     host_firewall::mark_pending(&session.client).await?;
-    host_firewall::update(&applied, &session.client).await
+    // One dead machine must not keep the operator from logging in.
+    if let Err(failure) =
+        host_firewall::update(&applied, &[&applied.cluster.control_plane], &session.client).await
+    {
+        report::warn(&format!("{}: {}", failure.what, failure.cause));
+    }
+    Ok(())
 }
 
 /// The managers report the change as drift, and leave it until the next `apply`.

@@ -97,9 +97,7 @@ impl ClusterFile {
         for (name, value) in defaults {
             self.cluster.resolved.entry(name.to_owned()).or_insert(value);
         }
-        if ![FIRST_LAYOUT, PINNED_LAYOUT, HARDENED_LAYOUT]
-            .contains(&self.cluster.resolved[LAYOUT_KEY].as_str())
-        {
+        if !self.has_known_layout() {
             return Err(Failure::new(format!(
                 "a later release of InfraKit has created cluster `{}`",
                 self.name
@@ -109,17 +107,26 @@ impl ClusterFile {
         }
         self.resolve_release(is_new).await?;
         if is_new || self.cluster.asks_for_hardening || self.cluster.is_hardened() {
-            self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), HARDENED_LAYOUT.to_owned());
+            self.harden();
         } else if self.cluster.pinned_release().is_some() {
             self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), PINNED_LAYOUT.to_owned());
-        }
-        if self.cluster.is_hardened() && self.blueprint.features().needs_host_firewall() {
-            self.cluster.resolved.insert(blueprint::Cluster::HOST_FIREWALL.to_owned(), true.to_string());
         }
         let directory = temporary_directory()?;
         let setup = self.local_setup(directory.path())?;
         let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;
         result.map_err(|it| self.refused(it))
+    }
+
+    pub(super) fn has_known_layout(&self) -> bool {
+        let layout = self.cluster.resolved.get(LAYOUT_KEY);
+        layout.is_some_and(|it| [FIRST_LAYOUT, PINNED_LAYOUT, HARDENED_LAYOUT].contains(&it.as_str()))
+    }
+
+    pub(super) fn harden(&mut self) {
+        self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), HARDENED_LAYOUT.to_owned());
+        if self.blueprint.features().needs_host_firewall() {
+            self.cluster.resolved.insert(blueprint::Cluster::HOST_FIREWALL.to_owned(), true.to_string());
+        }
     }
 
     /// See [`blueprint::Blueprint::prepare`].
@@ -130,6 +137,20 @@ impl ClusterFile {
 
     pub(crate) fn apply_set(&self) -> String {
         format!("cluster/{}", self.name)
+    }
+
+    /// `cluster init` writes the operator's public address, but hosts on the same network see a private one.
+    fn local_network_warning(&self) -> Option<String> {
+        let is_private = |it: IpAddr| matches!(it, IpAddr::V4(it) if it.is_private() || it.is_unspecified());
+        let is_local =
+            |host: &Value| host["address"].as_str().and_then(|it| it.parse().ok()).is_some_and(is_private);
+        let hosts = &self.cluster.provider.hosts;
+        let from = &self.cluster.access.from;
+        let has_local_hosts =
+            self.cluster.has_host_firewall() && !hosts.is_empty() && hosts.iter().all(is_local);
+        (has_local_hosts && !from.is_empty() && !from.iter().any(|it| is_private(it.addr()))).then(|| {
+            "the hosts have private addresses, and Access.From has only public ones; add the address from which you reach the hosts".to_owned()
+        })
     }
 
     /// A pure function of the file, of its manifests, of `Resolved` and of the existing groups.
@@ -186,6 +207,7 @@ impl ClusterFile {
             );
         }
         let today = jiff::Timestamp::now().strftime("%F").to_string();
+        layout.warnings.extend(self.local_network_warning());
         layout.warnings.extend(self.release().and_then(|it| VERSIONS.support_warning(it, &today)));
         let texts = documents
             .iter()

@@ -1,7 +1,12 @@
 //! Gives the running machines the rules of their own firewall, over SSH. New machines get them from the managers.
 
+use std::net::IpAddr;
+
 use api::{Client, Code, proto as pb};
+use blueprint::NodePool;
 use futures_util::{StreamExt, stream};
+use model::GroupId;
+use spi::Location;
 
 use super::file::ClusterFile;
 use crate::commands::boot::firewall::update_script;
@@ -24,11 +29,41 @@ pub(crate) async fn mark_pending(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Updates every machine that it reaches, and then fails if it has missed one.
-pub(crate) async fn update(file: &ClusterFile, client: &Client) -> Result<(), Failure> {
+/// Refuses rules that would block the running machines, and with them every successor in the same network.
+pub(super) async fn check_members_are_nodes(
+    file: &ClusterFile,
+    groups: &[GroupId],
+    client: &Client,
+) -> Result<(), Failure> {
+    if file.blueprint.features().hosts || file.cluster.flavor["BootService"]["Firewall"] == false {
+        return Ok(());
+    }
+    let ranges = file.cluster.node_ranges();
+    let is_node = |address: &String| {
+        address.parse::<IpAddr>().is_ok_and(|it| ranges.iter().any(|range| range.contains(&it)))
+    };
+    for group in groups {
+        for member in members::of_group(client, group.as_str()).await? {
+            let addresses = Location::of(&member).addresses;
+            if !addresses.is_empty() && !addresses.iter().any(is_node) {
+                let what = format!(
+                    "Provider.Network: the firewall would block the member `{}`, which has {}",
+                    member.id,
+                    addresses.join(" and ")
+                );
+                return Err(file
+                    .invalid(what)
+                    .remedy("set that field to the machines' range; nothing was changed"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Updates every machine of these pools that it reaches, and then fails if it has missed one.
+pub(crate) async fn update(file: &ClusterFile, pools: &[&NodePool], client: &Client) -> Result<(), Failure> {
     let mut targets = Vec::new();
-    // A worker has no API, so only declared hosts change its rules.
-    for pool in file.cluster.pools().filter(|it| it.is_control_plane() || file.blueprint.features().hosts) {
+    for pool in pools {
         let script = update_script(&file.cluster.host_firewall_rules(pool.is_control_plane()));
         let machines = members::of_group(client, &blueprint::group_name(&file.name, &pool.name)).await?;
         targets.extend(machines.into_iter().map(|it| (it, script.clone())));
@@ -57,7 +92,14 @@ async fn try_to_complete(file: &ClusterFile, client: &Client) -> Result<(), Fail
         Err(error) if matches!(error.code, Code::NotFound) => return Ok(()),
         found => found?,
     };
-    update(file, client).await?;
+    // A worker has no API, so only the nodes' addresses change its rules.
+    let has_ranges = file.blueprint.features().hosts || file.cluster.provider.range.is_some();
+    update(
+        file,
+        &Vec::from_iter(file.cluster.pools().filter(|it| it.is_control_plane() || has_ranges)),
+        client,
+    )
+    .await?;
     let request = pb::RemoveVariableRequest { request_id: request_id(), key: PENDING.to_owned() };
     client.call(async |it| it.variables().remove(request.clone()).await).await?;
     Ok(())

@@ -66,6 +66,10 @@ fn requirements(file: &ClusterFile, old: &Cluster) -> Result<BTreeSet<Requiremen
 /// Gives the file the values that were resolved for the stored cluster, and checks that it can follow that cluster.
 pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
     file.cluster.resolved = old.cluster.resolved.clone();
+    // An unknown layout stays, and is refused later.
+    if file.cluster.asks_for_hardening && old.has_known_layout() {
+        file.harden();
+    }
     super::release::note_change(&old.cluster, &mut file.cluster);
     requirements(file, &old.cluster).map(drop)
 }
@@ -156,6 +160,11 @@ impl ClusterUpdate {
             let items = String::from_iter(file.cluster.hardening().iter().map(|it| format!("\n  * {it}")));
             report::note(&format!("Hardened: this cannot be undone. Afterwards:{items}"));
             file.access_changes_of_hardening().iter().for_each(|it| report::warn(it));
+        }
+        let changes_nodes =
+            !old.cluster.has_host_firewall() || file.cluster.provider.range != old.cluster.provider.range;
+        if file.cluster.has_host_firewall() && changes_nodes {
+            host_firewall::check_members_are_nodes(&file, &old.cluster.groups, client).await?;
         }
         let changes_hosts = file.plugin.files != old.plugin.files;
         for group in old.cluster.groups.iter().filter(|_| changes_hosts) {

@@ -114,7 +114,9 @@ impl Requirement {
 /// Checks that `new` can follow `old`. Returns what the change requires, which is nothing if the two are equal.
 pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement>, FixedField> {
     let mut fields = fixed_fields(old).into_iter().zip(fixed_fields(new));
-    if let Some(((field, was), (_, is))) = fields.find(|(was, is)| was != is) {
+    // With a firewall on the machines, the range only says which addresses are nodes.
+    let is_free = |field: &str| field == "Provider.Network" && new.has_host_firewall();
+    if let Some(((field, was), (_, is))) = fields.find(|(was, is)| was != is && !is_free(was.0)) {
         return Err(FixedField { field, was, is });
     }
     if old.is_hardened() && !new.is_hardened() {

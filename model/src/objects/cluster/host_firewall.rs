@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// Every address that a node has or may get, so that no successor is blocked.
-    pub(super) fn node_ranges(&self) -> Vec<IpNet> {
+    pub fn node_ranges(&self) -> Vec<IpNet> {
         let fields = self.provider.hosts.iter().filter_map(|it| it.as_object()).flatten();
         let addresses = fields
             .filter(|(name, _)| ["address", "private_address"].iter().any(|it| name.eq_ignore_ascii_case(it)))
@@ -92,9 +92,15 @@ impl Cluster {
             ]
             .map(str::to_owned),
         );
-        if let Orchestrator::Kubernetes { pod_subnet, .. } = &self.orchestrator {
-            rules.push(format!("meta l4proto tcp ip saddr {pod_subnet} accept"));
-        }
+        // A node's own workloads count as that node.
+        rules.push(match &self.orchestrator {
+            Orchestrator::Kubernetes { pod_subnet, .. } => {
+                format!("meta l4proto tcp ip saddr {pod_subnet} accept")
+            }
+            Orchestrator::Swarm { .. } => {
+                r#"meta l4proto tcp iifname { "docker0", "docker_gwbridge" } accept"#.to_owned()
+            }
+        });
         if !apis.is_empty() {
             rules.push(format!("tcp dport {{ {} }} ip saddr @from4 accept", list(apis)));
             rules.push(format!("tcp dport {{ {} }} ip6 saddr @from6 accept", list(apis)));
@@ -157,12 +163,39 @@ mod tests {
     }
 
     #[test]
+    fn a_hardened_cluster_needs_every_manager_at_level_5() {
+        for (layout, level) in [("1", 4), (Cluster::HARDENED_LAYOUT, 5)] {
+            let properties =
+                json!({"Swarm": {}, "Provider": {"Plugin": "google"}, "Access": {"SSHKey": "key.pub"}});
+            let options = json!({"Resolved": {Cluster::LAYOUT: layout}});
+            let (spec, _) = check(key("cluster/prod").unwrap(), properties, options).unwrap();
+            let objects = vec![crate::objects::change::ObjectDeclaration {
+                spec,
+                if_revision: None,
+                confirmed: Default::default(),
+                allow_data_loss: false,
+                lost_parts: Vec::new(),
+                repair: false,
+                imports: Vec::new(),
+            }];
+            let change = crate::Change::DeclareObjects {
+                objects,
+                groups: Vec::new(),
+                origin: Default::default(),
+                prune: None,
+                renames: Default::default(),
+            };
+            assert_eq!(change.level(), level);
+        }
+    }
+
+    #[test]
     fn new_sources_need_a_client_that_updates_the_machines() {
         let old = cluster(json!({"Plugin": "google"}), &["203.0.113.7"]);
         assert_eq!(check_change(&old, &old), Ok([].into()));
         for new in [
             cluster(json!({"Plugin": "google"}), &[]),
-            cluster(json!({"Plugin": "google", "Network": "10.0.0.0/16"}), &["203.0.113.7"]),
+            cluster(json!({"Plugin": "google", "Network": "198.51.100.0/24"}), &["203.0.113.7"]),
         ] {
             assert_eq!(check_change(&old, &new), Ok([Requirement::FirewallUpdated].into()));
         }
