@@ -14,6 +14,7 @@ use super::session::{self, Session};
 use super::source::Source;
 use super::{growth, repair};
 use crate::commands::cluster_access::home::{self, Record};
+use crate::commands::cluster_access::host_keys;
 use crate::commands::{confirm, duration};
 use crate::global::Global;
 use crate::output;
@@ -78,6 +79,18 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
     };
     let candidates = others.iter().filter(|it| it.access != Access::Retired);
     let conditions = join_all(candidates.map(|it| examine(&it.instance))).await;
+    // A server has answered there, so that machine may be part of a quorum.
+    let refusal = |(_, it): &(String, Condition)| match it {
+        Condition::Unusable(why) if why.contains(host_keys::REFUSAL) => Some(why.clone()),
+        _ => None,
+    };
+    let refusals = Vec::from_iter(conditions.iter().filter_map(refusal));
+    if !refusals.is_empty() {
+        return Err(Failure::new("cannot examine every control-plane machine that answers")
+            .cause(refusals.join("\n"))
+            .remedy("confirm their host keys, or switch those machines off; nothing was changed")
+            .exit(report::UNREACHABLE));
+    }
     let chosen = choose(&conditions, args.survivor.as_deref())?;
     let survivor = others.remove(chosen).instance;
     let allows_data_loss = args.allow_data_loss || file.cluster.control_plane.discards_data;

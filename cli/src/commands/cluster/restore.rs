@@ -107,6 +107,10 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
     let running = managers.as_ref().and_then(|it| it.applied.as_ref()).map(|it| it.cluster.clone());
     let backed_up = cluster_in(&restore.backup.managers.state).map(|(_, it)| it);
     let earlier = Vec::from_iter(running.into_iter().chain(backed_up));
+    if earlier.iter().any(Cluster::is_hardened) && !file.cluster.is_hardened() {
+        let failure = file.invalid("Hardened: the cluster is hardened, and this backup is from before that");
+        return Err(failure.remedy("add `Hardened: true` to the file; nothing was changed"));
+    }
     if restore.is_in_place(&file) {
         check_version_has_run(&file, &earlier)?;
     }
@@ -358,6 +362,16 @@ fn plan(file: &ClusterFile, restore: &Restore, assets: &[Asset], earlier: &[Clus
         }
     }
     lines.push(format!("to keep: {}", summary(assets.iter().filter(|it| it.name() != file.control_plane()))));
+    let logins = file.logins();
+    let strangers =
+        assets.iter().filter(|it| repair::is_worker(file, it) && !logins.knows_host_key(&it.instance));
+    let strangers = Vec::from_iter(strangers.map(|it| it.instance.id.as_str()));
+    if !strangers.is_empty() {
+        lines.push(format!(
+            "to confirm with `infrakit cluster trust`, or the restore stops before it connects them: the SSH host keys of the workers {}",
+            strangers.join(", ")
+        ));
+    }
     let place = if restore.is_in_place(file) { " on the hosts of the old one" } else { "" };
     lines.push(format!("to create: a new control plane{place}, and whatever else is missing"));
     lines.join("\n")

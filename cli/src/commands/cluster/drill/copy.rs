@@ -101,6 +101,12 @@ pub(super) fn of(
             original.overrides_of(pool)
         ));
     }
+    // The copy is new, so it is hardened, and Hetzner cannot filter a load balancer.
+    let is_public = cluster.access.from.iter().any(|it| it.prefix_len() == 0 && it.addr().is_ipv4());
+    if original.kind() == "hetzner" && cluster.has_load_balancer && !is_public {
+        report::warn("the drill's copy has no load balancer, because that would admit more than Access.From");
+        remove(&mut properties, &["ControlPlane"], &["LoadBalancer"]);
+    }
     // The networks of one Docker engine cannot overlap.
     if original.kind() == "docker" {
         remove(&mut properties, &["Provider"], &["Network"]);
