@@ -94,8 +94,8 @@ impl Droplets {
     }
 
     /// The path of a token's tag, if exactly `count` resources have that tag.
-    async fn token_tag(&self, token: &str, count: u64) -> Result<Option<String>, Error> {
-        let path = format!("/v2/tags/{}", segment(&TAGS.encode_one(tags::INTENT, token)?));
+    async fn tag_with(&self, key: &str, value: &str, count: u64) -> Result<Option<String>, Error> {
+        let path = format!("/v2/tags/{}", segment(&TAGS.encode_one(key, value)?));
         let tag = unless_missing(self.api.json(Request::get(&path)).await)?;
         Ok(tag.filter(|it| it["tag"]["resources"]["count"] == count).map(|_| path))
     }
@@ -258,7 +258,7 @@ impl Provider for Droplets {
             _ => return Ok(Progress::Done),
         }
         if machine.is_none()
-            && let Ok(Some(path)) = self.token_tag(&order.token, 0).await
+            && let Ok(Some(path)) = self.tag_with(tags::INTENT, &order.token, 0).await
         {
             // An unused tag does no harm, so the result does not depend on this.
             let _ = self.api.send(Request::delete(path)).await;
@@ -301,13 +301,15 @@ impl Provider for Droplets {
     }
 
     async fn delete(&self, machine: &Machine) -> Result<Progress, Error> {
-        // A tag outlives its Droplets, so the account would collect one for every token. A duplicate shares the tag, and keeps it.
-        let own_tag = match machine.tags.get(tags::INTENT) {
-            Some(token) => self.token_tag(token, 1).await?,
-            None => None,
-        };
+        // A tag outlives its Droplets, so the account would collect one for every token and host key. A duplicate shares the tag, and keeps it.
+        let mut own_tags = Vec::new();
+        for key in [tags::INTENT, tags::HOST_KEY] {
+            if let Some(value) = machine.tags.get(key) {
+                own_tags.extend(self.tag_with(key, value, 1).await?);
+            }
+        }
         self.api.send(Request::delete(format!("/v2/droplets/{}", machine.id))).await?;
-        if let Some(path) = own_tag {
+        for path in own_tags {
             // An unused tag does no harm, so the deletion does not depend on this.
             let _ = self.api.send(Request::delete(path)).await;
         }
