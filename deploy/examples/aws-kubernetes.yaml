@@ -30,6 +30,7 @@ properties:
     Properties:
       KubeClusterID: prod
       Version: 1.34.3
+      Hardened: true
       BootService:
         Manager:
           Options: {aws.types: ec2-instance, aws.namespace: infrakit.cluster=prod}
@@ -64,6 +65,7 @@ properties:
     Properties:
       KubeClusterID: prod
       Version: 1.34.3
+      Hardened: true
       BootService: {}
   Updating:
     HealthyDeadline: 10m

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kit::memo::Memo;
 use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -24,6 +25,8 @@ use crate::properties::Role;
 const SIGNER: &str = "kubernetes.io/kubelet-serving";
 const USER_PREFIX: &str = "system:node:";
 const MAX_APPROVED_PER_REVIEW: usize = 50;
+/// Several reviews of an idle group.
+const APPROVAL_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 const REMEDY: &str = "`kubectl logs` and metrics-server cannot use that Node. Make the instance plugin report the Node's address, as with \
     `private_address` on `ssh`; if the machine should not have that name, replace the machine";
 
@@ -58,8 +61,16 @@ fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// Checks that the request has only the machine's own names. An existing host may be declared by a DNS name instead of its address.
-async fn check(request: &CertificateSigningRequest, machine: &Machine) -> Result<(), String> {
+async fn check(request: &CertificateSigningRequest, machine: &Machine, services: &str) -> Result<(), String> {
     let mut foreign = requested_names(&request.spec.request.0, &format!("{USER_PREFIX}{}", machine.node))?;
+    // Some providers report whatever addresses the guest has given itself, and pods would take this one for the API server.
+    let is_service = |name: &&String| {
+        let mut ranges = services.split(',').filter_map(|it| it.trim().parse::<ipnet::IpNet>().ok());
+        name.parse::<IpAddr>().is_ok_and(|address| ranges.any(|it| it.contains(&address)))
+    };
+    if let Some(address) = foreign.iter().find(is_service) {
+        return Err(format!("`{address}` is in ServiceSubnet"));
+    }
     for name in machine.addresses.iter().chain(&machine.dns_names).chain([&machine.node]) {
         foreign.remove(&name.to_ascii_lowercase());
     }
@@ -81,6 +92,7 @@ pub(crate) async fn approve(
     api: &ApiServer,
     members: &Memo<Machine>,
     cluster: &str,
+    services: &str,
     is_read_only: bool,
 ) -> Result<Vec<String>, String> {
     let of_kubelets = ListParams::default().fields(&format!("spec.signerName={SIGNER}"));
@@ -96,7 +108,7 @@ pub(crate) async fn approve(
         if request.status.as_ref().is_some_and(|it| it.conditions.iter().flatten().next().is_some()) {
             continue;
         }
-        if let Err(why) = check(request, &machine).await {
+        if let Err(why) = check(request, &machine, services).await {
             let refusal = format!("the Node {} gets no serving certificate, because {why}", machine.node);
             refusals.insert(machine.node, refusal);
         } else if !is_read_only && approved < MAX_APPROVED_PER_REVIEW {
@@ -107,7 +119,24 @@ pub(crate) async fn approve(
                 "status": {"conditions": [{"type": "Approved", "status": "True", "reason": "InfraKitMember"}]},
             }));
             let requests = api.all::<CertificateSigningRequest>();
-            timed(requests.patch_approval(&request.name_any(), &PatchParams::default(), &patch)).await?;
+            if let Err(why) =
+                timed(requests.patch_approval(&request.name_any(), &PatchParams::default(), &patch)).await
+            {
+                tracing::warn!(
+                    node = machine.node,
+                    why,
+                    "cannot approve a kubelet's serving certificate; will retry"
+                );
+            }
+        } else if request
+            .creation_timestamp()
+            .is_some_and(|at| Timestamp::now().duration_since(at.0) > APPROVAL_TIMEOUT)
+        {
+            let refusal = format!(
+                "the Node {} gets no serving certificate, because its approval keeps failing; see the plugin's log",
+                machine.node
+            );
+            refusals.insert(machine.node, refusal);
         }
     }
     Ok(refusals.into_values().collect())
@@ -137,7 +166,10 @@ impl Cluster<'_> {
         if !is_read_only {
             self.shared.approved.insert(cluster, ());
         }
-        let work = async { approve(&self.api().await?, &self.shared.members, cluster, is_read_only).await };
+        let services = &self.properties.network.service_subnet;
+        let work = async {
+            approve(&self.api().await?, &self.shared.members, cluster, services, is_read_only).await
+        };
         match tokio::time::timeout(2 * TIMEOUT, work).await.unwrap_or_else(|it| Err(it.to_string())) {
             Ok(refusals) => refusals.into_iter().map(|it| Finding::bad(it, REMEDY)).collect(),
             Err(why) => {

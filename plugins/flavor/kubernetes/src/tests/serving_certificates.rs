@@ -43,7 +43,7 @@ async fn review(request: Value, is_read_only: bool) -> (bool, Vec<String>) {
     let members = Memo::new(Duration::from_secs(600));
     members.insert(&member_key("prod", "a"), Machine::of(&instance).unwrap());
     let api = FakeApi::with(&[request]);
-    let refusals = approve(&api.server(), &members, "prod", is_read_only).await.unwrap();
+    let refusals = approve(&api.server(), &members, "prod", "10.96.0.0/16", is_read_only).await.unwrap();
     let is_approved = api.objects.lock().unwrap()[0]["status"]["conditions"][0]["type"] == "Approved";
     (is_approved, refusals)
 }
