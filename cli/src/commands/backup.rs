@@ -76,7 +76,7 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
         return Ok(0);
     }
     // Checked first: a backup that cannot be encrypted is not taken.
-    let key = key::for_new_backup(key_file.as_deref(), global).await?;
+    let key = key::for_new_backup(&file, key_file.as_deref(), global).await?;
     let bytes = fetch(&client(global).await?).await?;
     let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;

@@ -89,9 +89,22 @@ pub(super) async fn export(path: &Path, global: &Global) -> Result<Key, Failure>
 }
 
 /// The key for a backup that is about to be taken.
-pub(super) async fn for_new_backup(named: Option<&Path>, global: &Global) -> Result<Key, Failure> {
+pub(super) async fn for_new_backup(
+    backup: &Path,
+    named: Option<&Path>,
+    global: &Global,
+) -> Result<Key, Failure> {
     if let Some(path) = named.filter(|it| it.exists()) {
         return load(path, false);
+    }
+    // The user may hold a copy of only this key, so a backup with another one could not be restored.
+    let beside = backup.with_file_name(KEY_FILE);
+    if named.is_none() && beside.exists() {
+        report::warn(&format!(
+            "{} opens the backups beside it; move it elsewhere, and pass --key-file",
+            beside.display()
+        ));
+        return load(&beside, false);
     }
     let client = client(global).await?;
     let status = client.status().await?;
