@@ -23,6 +23,8 @@ const MAX_PROBLEMS_IN_ERROR: usize = 10;
 const MAX_DIFF_BYTES: usize = 8 << 20;
 /// A group's spec has two sets of properties, and its other fields.
 const MAX_MASKED_BYTES: usize = 3 * model::GroupSpec::LARGEST;
+/// Each mask lets the caller test one guess.
+const MAX_MASKED_LITERALS: usize = 500;
 /// After this, a diff is completed coarsely.
 const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -116,6 +118,17 @@ impl SpecFiles for Service {
         super::queue::take_turn_if(json.len() > super::queue::SMALL_REQUEST).await?;
         let state = self.read().await?.state;
         let mut spec: Value = serde_json::from_str(&json).map_err(|it| invalid(it.to_string()))?;
+        let mut count = 0;
+        api::literals::replace(&mut spec, &mut |_| {
+            count += 1;
+            None
+        });
+        if count > MAX_MASKED_LITERALS {
+            return Err(invalid(format!(
+                "it has more than the limit of {MAX_MASKED_LITERALS} literal credentials"
+            ))
+            .into());
+        }
         masks::hide(&state, &mut spec);
         Ok(Response::new(pb::JsonDocument { json: spec.to_string() }))
     }

@@ -362,6 +362,10 @@ fn plan(file: &ClusterFile, restore: &Restore, assets: &[Asset], earlier: &[Clus
         }
     }
     lines.push(format!("to keep: {}", summary(assets.iter().filter(|it| it.name() != file.control_plane()))));
+    if file.cluster.is_hardened() && earlier.last().is_some_and(|it| !it.is_hardened()) {
+        lines
+            .push("to harden again: the backup is from before `Hardened`, so workers may be replaced".into());
+    }
     let logins = file.logins();
     let strangers =
         assets.iter().filter(|it| repair::is_worker(file, it) && !logins.knows_host_key(&it.instance));

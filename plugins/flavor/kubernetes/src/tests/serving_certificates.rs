@@ -63,6 +63,7 @@ async fn a_request_with_any_other_name_is_reported() {
         (params(USER, &["a", "10.0.0.2", "10.0.0.3"]), "`10.0.0.3` does not belong"),
         (params(USER, &["10.0.0.2", "kubernetes.default.svc"]), "`kubernetes.default.svc` does not belong"),
         (params("system:node:b", &["10.0.0.2"]), "subject"),
+        (params(USER, &["10.96.0.1"]), "is in ServiceSubnet"),
         (params(USER, &[]), "no address"),
         (with_uri, "neither"),
     ] {
