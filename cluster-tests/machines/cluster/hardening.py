@@ -20,7 +20,10 @@ def stored_secrets(server):
 
 def check_logs(cluster):
     """The API server reaches every kubelet."""
-    for pod in cluster.client("get", "pods", "-n", "kube-system", "-l", "k8s-app=kube-proxy", "-o", "name").split():
+    # The pods of a deleted Node stay for a minute.
+    for node in cluster.client("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split():
+        selectors = ("-l", "k8s-app=kube-proxy", f"--field-selector=spec.nodeName={node}")
+        [pod] = cluster.client("get", "pods", "-n", "kube-system", *selectors, "-o", "name").split()
         cluster.client("logs", "-n", "kube-system", pod, "--tail=1")
 
 
