@@ -122,7 +122,7 @@ impl Walk<'_> {
                     let is_flag = item.as_str().is_some_and(|it| it.starts_with('-'));
                     let names_next = is_flag && item.as_str().is_some_and(is_credential_name);
                     if follows_flag && !is_flag {
-                        self.whole(item, LiteralKind::Text);
+                        self.whole(item, LiteralKind::Text, is_literal);
                     } else {
                         self.visit(item, key);
                     }
@@ -141,18 +141,18 @@ impl Walk<'_> {
                     match child {
                         Value::Object(data) if is_secret && is_one_of(field, &["data", "stringData"]) => {
                             let kind = self.kind_of_data();
-                            data.values_mut().for_each(|it| self.whole(it, kind));
+                            data.values_mut().for_each(|it| self.whole(it, kind, scan::is_data));
                         }
                         Value::Object(hooks) if is_one_of(field, &["Notifications"]) => {
                             for (name, it) in hooks.values_mut().filter_map(Value::as_object_mut).flatten() {
                                 match is_one_of(name, &["URL"]) {
-                                    true => self.whole(it, LiteralKind::Webhook),
+                                    true => self.whole(it, LiteralKind::Webhook, scan::is_data),
                                     false => self.visit(it, name),
                                 }
                             }
                         }
                         _ if is_credential_name(field) || is_pair && is_one_of(field, &["value"]) => {
-                            self.whole(child, LiteralKind::Text);
+                            self.whole(child, LiteralKind::Text, is_literal);
                         }
                         _ => self.visit(child, field),
                     }
@@ -168,14 +168,9 @@ impl Walk<'_> {
     }
 
     /// A value whose place makes all of it a credential.
-    fn whole(&mut self, value: &mut Value, kind: LiteralKind) {
+    fn whole(&mut self, value: &mut Value, kind: LiteralKind, is_credential: fn(&str) -> bool) {
         let new = match &*value {
-            Value::String(text) if kind == LiteralKind::Text && is_literal(text) => {
-                (self.with)(Literal { text, kind })
-            }
-            Value::String(text) if kind != LiteralKind::Text && scan::is_data(text) => {
-                (self.with)(Literal { text, kind })
-            }
+            Value::String(text) if is_credential(text) => (self.with)(Literal { text, kind }),
             Value::Number(number) => {
                 (self.with)(Literal { text: &number.to_string(), kind: LiteralKind::Number })
             }
