@@ -117,6 +117,8 @@ def disturb_host_firewall(server):
     for verb in ("start", "reload", "stop"):
         on(server, f"systemctl {verb} nftables")
         nft(server, "list table inet infrakit")
+    nft(server, "flush ruleset")
+    until("the table has returned", lambda: nft(server, "list table inet infrakit"), 30)
     boot_id = "cat /proc/sys/kernel/random/boot_id"
     before = on(server, f"systemctl -q enable nftables && {boot_id}")
     ACCOUNT.reboot(server["id"])

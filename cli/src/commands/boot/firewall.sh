@@ -19,11 +19,11 @@ Description=Closes the cluster's ports to other addresses
 After=nftables.service
 Before=containerd.service docker.service kubelet.service infrakit.service
 [Service]
-Type=oneshot
-RemainAfterExit=yes
-ExecStart=$nft -f $file
-ExecReload=$nft -f $file
-ExecStop=-$nft delete table inet infrakit
+ExecStartPre=$nft -f $file
+# Any other program may flush every table too.
+ExecStart=/bin/sh -c 'while sleep 5; do $nft list chain inet infrakit input >/dev/null 2>&1 || $nft -f $file; done'
+ExecStopPost=-$nft delete table inet infrakit
+Restart=always
 [Install]
 WantedBy=multi-user.target
 END
