@@ -101,7 +101,12 @@ pub(crate) fn apply(properties: &Properties, role: Role, stage: Hardening) -> Pr
 }
 
 /// The paths and contents of the files that the API server's flags name.
-pub(crate) fn api_server_files(key: &str) -> [(String, String); 4] {
+pub(crate) fn api_server_files(properties: &Properties, key: &str) -> [(String, String); 4] {
+    let rules = &properties.fields.audit_rules;
+    let audit_policy = match rules.is_empty() {
+        true => include_str!("hardened_settings/audit.yaml").to_owned(),
+        false => json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "rules": rules}).to_string(),
+    };
     let plain = json!({"identity": {}});
     let encrypted = json!({"secretbox": {"keys": [{"name": "infrakit", "secret": key}]}});
     // The first provider writes, and all of them read.
@@ -111,7 +116,7 @@ pub(crate) fn api_server_files(key: &str) -> [(String, String); 4] {
     };
     [
         (format!("{FILES}/admission.yaml"), include_str!("hardened_settings/admission.yaml").to_owned()),
-        (format!("{FILES}/audit.yaml"), include_str!("hardened_settings/audit.yaml").to_owned()),
+        (format!("{FILES}/audit.yaml"), audit_policy),
         (ENCRYPTION.off.to_owned(), encryption([&plain, &encrypted]).to_string()),
         (ENCRYPTION.on.to_owned(), encryption([&encrypted, &plain]).to_string()),
     ]

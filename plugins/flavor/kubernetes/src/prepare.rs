@@ -286,7 +286,10 @@ impl Cluster<'_> {
             );
         }
         if step != Step::JoinWorker && registration.properties.fields.hardened {
-            files.extend(hardened_settings::api_server_files(&self.encryption_key()?));
+            files.extend(hardened_settings::api_server_files(
+                registration.properties,
+                &self.encryption_key()?,
+            ));
         }
         if step != Step::Init {
             // A bootstrap token could register any Node. This certificate can register only its own.

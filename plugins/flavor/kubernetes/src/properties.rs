@@ -54,6 +54,8 @@ pub(crate) struct Fields {
     /// With `BootService`: encrypts Secrets, gives the kubelets signed certificates, and adds an audit log and other safe settings.
     /// Set it in every group of the cluster. It cannot be undone.
     pub(crate) hardened: bool,
+    /// For a hardened control plane: the `rules` of the audit policy, in place of the default ones.
+    pub(crate) audit_rules: Vec<serde_json::Map<String, serde_json::Value>>,
     /// With `BootService`: mirrors and checksums for the installation.
     pub(crate) install: install::Install,
     /// For the control plane: the address of a load balancer or a DNS name for the API servers, as `HOST:PORT`. By default, each

@@ -460,7 +460,7 @@ impl Properties {
             problem(
                 path,
                 "workers get this setting from the control plane",
-                "move it to the kubernetes/manager group",
+                "move it to the kubernetes/manager group, or in a cluster's file to ControlPlane.Flavor",
             )
         };
         set.into_iter().filter(|(_, is_set)| *is_set).map(misplaced).collect()
