@@ -9,7 +9,7 @@ use model::text::{Piece, Text};
 use super::mask::masks_in;
 
 /// How the name of a credential ends, without its case and punctuation.
-const NAME_ENDINGS: [&str; 12] = [
+const NAME_ENDINGS: [&str; 15] = [
     "password",
     "passwd",
     "passphrase",
@@ -19,6 +19,9 @@ const NAME_ENDINGS: [&str; 12] = [
     "accesskey",
     "secretkey",
     "privatekey",
+    "authkey",
+    "encryptionkey",
+    "secretkeybase",
     "authorization",
     "webhook",
     "webhookurl",
@@ -47,7 +50,8 @@ pub(super) fn is_credential_name(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     let plain = lower.replace(['_', '-', '.'], "");
     name.chars().all(|it| is_name_char(it) || it == '/')
-        && (lower.ends_with("_pass") || NAME_ENDINGS.iter().any(|it| plain.ends_with(it)))
+        && (["_pass", "_pwd"].iter().any(|it| lower.ends_with(it))
+            || NAME_ENDINGS.iter().any(|it| plain.ends_with(it)))
 }
 
 fn is_masked(text: &str) -> bool {

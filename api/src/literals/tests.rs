@@ -25,6 +25,7 @@ fn a_credential_is_found_by_its_place() {
     check(
         json!({"Env": ["POSTGRES_PASSWORD=<a b;c>", "https_proxy=http://ci:<p@w>@proxy.test:3128", "PWD=/"]}),
     );
+    check(json!({"Env": ["MYSQL_PWD=<a>", "TS_AUTHKEY=<b>", "SECRET_KEY_BASE=<c>", "ENCRYPTION_KEY=<d>"]}));
     check(json!({"env": [{"name": "DB_PASS", "value": "<x>"}, {"name": "USER", "value": "y"}]}));
     check(json!({"Cmd": ["run", "--token", "<x>", "--secret", "--verbose", "--password=<y>"]}));
     check(json!({"Notifications": {"ops": {"URL": "https://<chat.test/a>", "Format": "slack"}}}));
