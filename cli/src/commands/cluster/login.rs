@@ -18,7 +18,7 @@ use crate::commands::cluster_access::home::{self, Record};
 use crate::commands::cluster_backup::credentials;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::host_firewall;
-use crate::commands::cluster_spec::update::{client_of, stored};
+use crate::commands::cluster_spec::update::{client_of, stored, warn_of_lost_sources};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
@@ -51,6 +51,11 @@ pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure>
         ));
     }
     let session = Session::open(&file, &account.control_plane_in(&assets)).await?;
+    if args.update_firewall
+        && let Ok((applied, _)) = stored(&session.client, &file.name).await
+    {
+        warn_of_lost_sources(&file.cluster, &applied.cluster);
+    }
     if !record.id.is_empty() && assets.iter().all(|it| it.owner() != record.id) {
         session::forget(&file.name, &mut record)?;
     }

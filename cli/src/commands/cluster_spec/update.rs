@@ -89,6 +89,14 @@ impl ClusterFile {
     }
 }
 
+pub(crate) fn warn_of_lost_sources(new: &Cluster, old: &Cluster) {
+    for lost in old.access.from.iter().filter(|old| !new.access.from.iter().any(|it| it.contains(*old))) {
+        report::warn(&format!(
+            "Access.From no longer includes {lost}, which loses its access; if that locks you out, correct the file and run `infrakit cluster login FILE --update-firewall`"
+        ));
+    }
+}
+
 pub(crate) struct ClusterUpdate {
     pub(crate) file: ClusterFile,
     pub(crate) revision: u64,
@@ -150,12 +158,7 @@ impl ClusterUpdate {
         revision: u64,
         client: &Client,
     ) -> Result<Self, Failure> {
-        let from = &file.cluster.access.from;
-        for lost in old.cluster.access.from.iter().filter(|old| !from.iter().any(|it| it.contains(*old))) {
-            report::warn(&format!(
-                "Access.From no longer includes {lost}, which loses its access; if that locks you out, correct the file and run `infrakit cluster login FILE --update-firewall`"
-            ));
-        }
+        warn_of_lost_sources(&file.cluster, &old.cluster);
         if file.cluster.asks_for_hardening && !old.cluster.is_hardened() {
             let items = String::from_iter(file.cluster.hardening().iter().map(|it| format!("\n  * {it}")));
             report::note(&format!("Hardened: this cannot be undone. Afterwards:{items}"));
