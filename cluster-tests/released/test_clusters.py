@@ -26,6 +26,7 @@ FIXTURES = ["0.5.0/swarm", "0.5.0/kubernetes"]
 RECORDED_HOME = "/run/operator"
 PLUGINS = ("hetzner", "vanilla", "combo", "swarm", "kubernetes")
 # The instance, and the revision of its template.
+MASK = r"HIDDEN-[0-9a-f]{16}"
 MEMBERS = [("1", 1), ("2", 1)]
 
 
@@ -142,7 +143,9 @@ def running(cluster):
 
 
 def includes(new, old):
-    """A later release may add keys and list entries."""
+    """A later release may add keys and list entries, and mask credentials."""
+    if isinstance(new, str) and isinstance(old, str) and re.search(MASK, new):
+        return bool(re.fullmatch(".+?".join(map(re.escape, re.split(MASK, new))), old, re.DOTALL))
     if isinstance(old, dict):
         return isinstance(new, dict) and all(key in new and includes(new[key], it) for key, it in old.items())
     if isinstance(old, list):
@@ -156,6 +159,10 @@ def assert_state_is_unchanged(cluster):
     for command, old in zip(lines[::2], lines[1::2], strict=True):
         new = cluster.json(*command.split())
         assert includes(new, json.loads(old)), f"{command}\nbefore: {old}\nafter: {new}"
+        if re.search(MASK, json.dumps(new)):
+            # A plan compares the values behind the masks.
+            (cluster.home / "spec.json").write_text(old)
+            cluster.run("plan", "spec.json", "--detailed-exitcode")
     assert cluster.members() == MEMBERS
 
 
