@@ -25,8 +25,8 @@ from plugin import FAST_LISTINGS
 FIXTURES = ["0.5.0/swarm", "0.5.0/kubernetes"]
 RECORDED_HOME = "/run/operator"
 PLUGINS = ("hetzner", "vanilla", "combo", "swarm", "kubernetes")
-# The instance, and the revision of its template.
 MASK = r"HIDDEN-[0-9a-f]{16}"
+# The instance, and the revision of its template.
 MEMBERS = [("1", 1), ("2", 1)]
 
 
