@@ -7,7 +7,6 @@ the stored state, so the suite `released` runs these tests in an empty network n
 import json
 import os
 import re
-import signal
 import subprocess
 import tarfile
 import tempfile
@@ -57,8 +56,12 @@ class ReleasedCluster:
                 member.uid, member.gid = os.getuid(), os.getgid()
                 archive.extract(member, self.directory, numeric_owner=True)
         offset = int((self.directory / "time").read_text()) - int(time.time()) + 1
-        self.program = ["faketime", "--exclude-monotonic", "-f", f"{offset:+}", PROGRAM]
+        self.program = [PROGRAM]
         self.environment = front.environment() | {
+            # The `faketime` command fails if a killed process with the same ID has left its semaphore. The library does not.
+            "LD_PRELOAD": "/usr/$LIB/faketime/libfaketime.so.1",
+            "FAKETIME": f"{offset:+}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "PATH": os.environ["PATH"],
             "HOME": str(self.home),
             "TMPDIR": str(self.directory),
@@ -87,12 +90,11 @@ class ReleasedCluster:
     @contextmanager
     def running(self, *arguments):
         with (self.directory / "log").open("a") as log:
-            process = subprocess.Popen([*self.program, *arguments], env=self.environment, stdout=log, stderr=log, start_new_session=True)
+            process = subprocess.Popen([*self.program, *arguments], env=self.environment, stdout=log, stderr=log)
         try:
             yield
         finally:
-            # faketime runs the program as its child.
-            os.killpg(process.pid, signal.SIGKILL)
+            process.kill()
             process.wait()
 
     def plugins(self):
@@ -206,3 +208,11 @@ def test_kubectl_gets_its_saved_certificate_without_a_manager(cluster):
     [user] = yaml.safe_load((cluster.home / ".kube/config").read_text())["users"]
     credential = json.loads(cluster.run(*user["user"]["exec"]["args"]))
     assert "BEGIN CERTIFICATE" in credential["status"]["clientCertificateData"]
+
+
+@pytest.mark.parametrize("fixture", FIXTURES[:1])
+def test_the_clock_is_set_although_a_killed_process_has_left_its_semaphore(cluster):
+    # The shell creates the semaphore for its own process ID, and `exec` leaves it behind.
+    cluster.program = ["sh", "-c", 'test -e "/dev/shm/sem.faketime_sem_$$" && exec env -u FAKETIME_SHARED "$@"', "sh"]
+    recorded = int((cluster.directory / "time").read_text())
+    assert 0 <= int(cluster.run("date", "+%s")) - recorded < 3600
