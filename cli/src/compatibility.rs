@@ -47,7 +47,7 @@ fn the_commands_and_flags_of_every_release_are_accepted() {
     let (mut current, mut aliases) = (BTreeSet::new(), BTreeSet::new());
     let mut commands = vec![("infrakit".to_owned(), crate::command())];
     commands
-        .extend(crate::legacy::local::verbs().map(|(name, verb)| (format!("infrakit local {name}"), verb)));
+        .extend(crate::original::local::verbs().map(|(name, verb)| (format!("infrakit local {name}"), verb)));
     for (path, mut command) in commands {
         add(&path, &command, false, &mut current);
         // Copies the global flags to every subcommand.

@@ -17,10 +17,10 @@ mod help;
 mod hosts;
 mod immediate;
 mod input;
-mod legacy;
 mod lint;
 mod manual;
 mod origin;
+mod original;
 mod output;
 mod progress;
 #[cfg(all(test, feature = "default"))]
@@ -44,14 +44,14 @@ use commands::{
     var, version, watch, whoami, why,
 };
 use global::{Format, Global, PluginsFlag};
-use legacy::{local, util, x};
+use original::{local, util, x};
 use report::Failure;
 
 /// Runs the command that the process arguments name.
 pub fn main() -> ExitCode {
     manual::complete(command);
     let command = command();
-    let arguments = legacy::aliases::arguments(&command);
+    let arguments = original::aliases::arguments(&command);
     // Also when they cannot be parsed, so it is looked for as a word.
     let words: Vec<&str> = arguments.iter().filter_map(|it| it.to_str()).collect();
     let asks_for_json = words.windows(2).any(|it| matches!(it, ["-o" | "--output", "json"]))

@@ -22,7 +22,7 @@ use tower::Layer;
 
 use crate::auth::authenticate::{self, Bound, Caller, ForeignCallers, Peer};
 use crate::auth::{AuthLayer, AuthService};
-use crate::legacy::tools::told;
+use crate::original::tools::told;
 use crate::service::{Mux, in_the_api};
 
 /// What requests go through.
