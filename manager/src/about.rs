@@ -8,9 +8,9 @@ use api::proto as pb;
 use raft::Replica;
 use tokio::sync::watch;
 
-use crate::cluster::backup::{self, Schedule};
-use crate::cluster::config::Config;
 use crate::cluster_backup;
+use crate::managers::backup::{self, Schedule};
+use crate::managers::config::Config;
 use crate::observability::metrics::Metrics;
 
 /// A manager, its disk and its certificate.

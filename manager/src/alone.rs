@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
-use crate::cluster::leadership::while_leading;
 use crate::controllers::{self, Assessments};
+use crate::managers::leadership::while_leading;
 use crate::task;
 use crate::world::World;
 

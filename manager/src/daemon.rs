@@ -14,11 +14,11 @@ use futures_util::future::BoxFuture;
 use raft::Replica;
 use tokio::task::JoinSet;
 
-use crate::cluster::bootstrap;
-use crate::cluster::config::Config;
-use crate::cluster::members::Members;
 use crate::disk;
 use crate::error::Error;
+use crate::managers::bootstrap;
+use crate::managers::config::Config;
+use crate::managers::members::Members;
 use crate::monitor::Probe;
 use crate::original::mux;
 use crate::pki::https::{Certificates, Https};

@@ -8,13 +8,13 @@ mod boot;
 mod budget;
 mod call_gate;
 mod clock;
-mod cluster;
 pub mod cluster_backup;
 mod controllers;
 mod daemon;
 mod disk;
 mod error;
 mod lease;
+mod managers;
 mod monitor;
 mod observability;
 mod original;
@@ -35,11 +35,11 @@ use raft::Replica;
 
 pub use boot::programs::find as find_program;
 pub use clock::Clock;
-pub use cluster::config::{Adopt, Config, Start};
-pub use cluster::{backup, recovery};
 pub use daemon::{Running, start, start_paused, start_with};
 pub use error::Error;
 pub use lease::Lease;
+pub use managers::config::{Adopt, Config, Start};
+pub use managers::{backup, recovery};
 pub use monitor::Probe;
 pub use observability::telemetry::Telemetry;
 pub use pki::https::{CertificateFiles, Https};
@@ -56,11 +56,11 @@ pub use world::{ChangeMethod, InstanceEvent, Listed, ListingError, Rejection, Up
 pub use world::{Volume, VolumeQuery, VolumeReport};
 
 use call_gate::CallGate;
-use cluster::dial::Secure;
-use cluster::leadership::while_leading;
-use cluster::members::Members;
 use controllers::Assessments;
 use controllers::status::Progress;
+use managers::dial::Secure;
+use managers::leadership::while_leading;
+use managers::members::Members;
 
 /// Reconciles whenever `replica` leads, and ends with the replica: a manager without its servers. For a
 /// simulation with a world of its own.

@@ -73,10 +73,10 @@ use tonic::{Request, Response, Status};
 use crate::about::About;
 use crate::auth::Principal;
 use crate::clock::Clock;
-use crate::cluster::dial::Secure;
-use crate::cluster::members::Members;
-use crate::cluster::outage::Outage;
 use crate::controllers::Assessments;
+use crate::managers::dial::Secure;
+use crate::managers::members::Members;
+use crate::managers::outage::Outage;
 use crate::plugins::Plugins;
 use crate::replica_thread::Away;
 

@@ -9,7 +9,6 @@ pub mod answer;
 pub mod boot;
 #[cfg(test)]
 mod chance;
-mod cluster;
 pub mod command;
 pub mod draft;
 pub mod event;
@@ -17,6 +16,7 @@ pub mod failpoints;
 mod group;
 pub mod ids;
 pub mod limits;
+mod managers;
 pub mod objects;
 pub mod part;
 pub mod plugin;
@@ -31,8 +31,6 @@ pub mod versions;
 pub use access::Role;
 pub use access::{redaction, secret};
 pub use answer::{Answer, Refusal};
-pub use cluster::lineage::Lineages;
-pub use cluster::{joining, lineage, membership, quorum, retirement};
 pub use command::{Actor, Change, Command};
 pub use group::intent::{Intent, Outcome, Task};
 pub use group::observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};
@@ -47,6 +45,8 @@ pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,
     ObjectKey, PluginName, RequestId, Revision, Slot, Term,
 };
+pub use managers::lineage::Lineages;
+pub use managers::{joining, lineage, membership, quorum, retirement};
 pub use part::{Opaque, Part};
 pub use problem::{Problem, Problems};
 pub use state::{GroupState, State};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::lineage::Lineages;
 use crate::ids::{ClusterId, Generation, IntentId, Slot};
+use crate::managers::lineage::Lineages;
 
 /// Tags of one instance, in order.
 pub type Tags = BTreeMap<String, String>;

@@ -10,8 +10,8 @@ use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::auth::authenticate::{self, Bound};
-use crate::cluster::config::Config;
 use crate::error::Error;
+use crate::managers::config::Config;
 
 /// What is bound before anything is changed on the disk.
 pub(super) struct Listeners {

@@ -13,12 +13,12 @@ use tokio::net::UnixListener;
 
 use super::listeners::{LocalSocket, NetworkSocket};
 
-use crate::cluster::bootstrap::{self, Membership};
-use crate::cluster::config::{Config, Start};
-use crate::cluster::dial::Secure;
-use crate::cluster::recovery;
 use crate::disk::{self, DB};
 use crate::error::Error;
+use crate::managers::bootstrap::{self, Membership};
+use crate::managers::config::{Config, Start};
+use crate::managers::dial::Secure;
+use crate::managers::recovery;
 use crate::pki::{ca, keys};
 use crate::replica_thread::ReplicaThread;
 

@@ -14,11 +14,11 @@ use tokio::task::JoinSet;
 
 use super::parts::Parts;
 use crate::clock::Clock;
-use crate::cluster::config::Config;
-use crate::cluster::{backup, bootstrap, leadership, outage, restart_managers};
 use crate::cluster_backup;
 use crate::controllers;
 use crate::controllers::Assessments;
+use crate::managers::config::Config;
+use crate::managers::{backup, bootstrap, leadership, outage, restart_managers};
 use crate::monitor::Probe;
 use crate::monitor::http;
 use crate::observability::metrics;

@@ -14,7 +14,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::forward::marked;
 use super::{Answered, Service};
-use crate::cluster::outage::Outage;
+use crate::managers::outage::Outage;
 use crate::reachability::is_fresh;
 use crate::task;
 
@@ -48,7 +48,7 @@ impl Cluster for Service {
         let export = request.get_ref().exported;
         if export || self.read().await?.state.backup_key.is_none() {
             let id = model::RequestId(raft::unique());
-            self.propose(id, &super::principal(&request), crate::cluster::backup::use_key(export)).await?;
+            self.propose(id, &super::principal(&request), crate::managers::backup::use_key(export)).await?;
         }
         let key = self.read().await?.state.backup_key.as_ref().map(|it| it.key.expose().to_vec());
         Ok(Response::new(pb::BackupKeyReply { key: key.unwrap_or_default() }))
@@ -58,7 +58,7 @@ impl Cluster for Service {
         super::queue::take_turn_if(true).await?;
         // It contains everything that was acknowledged before.
         self.read().await?;
-        let bytes = crate::cluster::backup::take(&self.replica, &self.clock).encode();
+        let bytes = crate::managers::backup::take(&self.replica, &self.clock).encode();
         let from = (0..bytes.len()).step_by(BACKUP_CHUNK);
         let chunks = from.map(move |from| bytes.slice(from..bytes.len().min(from + BACKUP_CHUNK)));
         let chunks = chunks.map(|data| Ok(pb::BackupChunk { data: data.to_vec() }));

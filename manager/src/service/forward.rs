@@ -25,7 +25,7 @@ use tower::service_fn;
 
 use crate::auth::Principal;
 use crate::auth::authenticate::{Caller, Peer};
-use crate::cluster::dial::Secure;
+use crate::managers::dial::Secure;
 
 /// Header of a forwarded call, which is not forwarded again.
 const FORWARDED: &str = "infrakit-forwarded";

@@ -29,8 +29,8 @@ use super::changes::ChangeSet;
 use super::changes::documents::shown_spec;
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, queue, role};
-use crate::cluster::leadership::leads;
 use crate::controllers::Assessment;
+use crate::managers::leadership::leads;
 use crate::task;
 
 /// The shortest time between two messages of a watched group.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::spot::Spot;
 use super::tree::{Key, Node, Value};
-use crate::cluster::joining;
 use crate::ids::ObjectKey;
+use crate::managers::joining;
 use crate::objects::ObjectSpec;
 use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt, nearest};

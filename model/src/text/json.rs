@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::piece::{Piece, Text, encode};
 use crate::access::redaction::ENCODED_PREFIX;
 use crate::access::secret;
-use crate::cluster::joining::{JOIN_TOKEN, MANAGERS};
+use crate::managers::joining::{JOIN_TOKEN, MANAGERS};
 use crate::objects::reference;
 
 /// What begins a placeholder, an action of a Go template, or an expression of Terraform. A string without these has no syntax.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::access::redaction::ENCODED_PREFIX;
 use crate::access::secret::{self, SecretName};
-use crate::cluster::joining::{JOIN_TOKEN, MANAGERS};
+use crate::managers::joining::{JOIN_TOKEN, MANAGERS};
 use crate::objects::reference::{self, Reference};
 
 #[derive(Debug, Clone, PartialEq, Eq)]

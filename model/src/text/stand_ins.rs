@@ -3,8 +3,8 @@
 use super::json::{Form, Origin, map_strings};
 use super::piece::{Piece, Placeholder};
 use super::{Lookup, Unresolved, bounded, resolve};
-use crate::cluster::joining::{self, Joining};
 use crate::group::spec::Template;
+use crate::managers::joining::{self, Joining};
 
 /// What stands for the token and the managers while a flavor prepares a boot script. By default these are the placeholders
 /// themselves, because a script file may have them too. Where data could be mistaken for them, they are the `random` names.

@@ -132,7 +132,7 @@ impl World {
         Some(())
     }
 
-    /// As the door judges it (manager/src/cluster/members.rs, check_role).
+    /// As the door judges it (manager/src/managers/members.rs, check_role).
     fn grant(&mut self, id: NodeId, wish: Wish) -> Option<()> {
         self.left.wishes -= 1;
         let view = self.view(false);

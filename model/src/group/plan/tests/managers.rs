@@ -1,13 +1,13 @@
 //! Groups whose members managers run on.
 
 use super::*;
-use crate::cluster::joining::JOIN_TOKEN;
-use crate::cluster::retirement::Retirement;
 use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, Steer};
 use crate::group::observed::{Backoff, Refusals};
 use crate::group::spec::OnFailure;
 use crate::ids::NodeId;
 use crate::limits::{HEALTH_EVERY, MANAGERS_REST, UNHEALTHY_FOR};
+use crate::managers::joining::JOIN_TOKEN;
+use crate::managers::retirement::Retirement;
 
 fn managers(version: &str, allocation: Allocation) -> GroupSpec {
     let mut spec = spec(version, allocation);

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::quorum::{Unsafe, Votes, fault_tolerance};
-use crate::cluster::retirement::Retirement;
 use crate::ids::NodeId;
+use crate::managers::quorum::{Unsafe, Votes, fault_tolerance};
+use crate::managers::retirement::Retirement;
 use crate::state::State;
 
 /// The members at one moment, as the leader sees them.

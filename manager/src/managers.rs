@@ -1,4 +1,4 @@
-//! This manager as a member of its cluster: joining, leadership, outages, backups and recovery.
+//! This manager among the others: joining, leadership, outages, backups and recovery.
 
 pub mod backup;
 pub(crate) mod bootstrap;

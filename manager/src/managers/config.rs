@@ -8,7 +8,7 @@ use model::access::Secret;
 use model::command::Machine;
 use raft::Profile;
 
-use crate::cluster::backup::Schedule;
+use crate::managers::backup::Schedule;
 
 /// The configuration of a manager.
 #[derive(Debug, Clone)]

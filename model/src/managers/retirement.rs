@@ -1,8 +1,8 @@
 //! What a group requires of the remaining voters when one of its managers leaves with its machine.
 
-use crate::cluster::quorum::majority;
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, InstanceRef};
+use crate::managers::quorum::majority;
 use crate::state::State;
 
 /// The conditions under which a manager leaves the cluster because its machine is to be destroyed.

@@ -29,9 +29,9 @@ use tokio::time::Instant;
 
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
-use crate::cluster::dial::Secure;
-use crate::cluster::join::is_final;
-use crate::cluster::leadership::leads;
+use crate::managers::dial::Secure;
+use crate::managers::join::is_final;
+use crate::managers::leadership::leads;
 use crate::pki::ca;
 use crate::reachability::{FRESH, is_fresh};
 

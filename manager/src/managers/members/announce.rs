@@ -10,8 +10,8 @@ use raft::{Application, Dial, Joined, Role};
 use tokio::sync::watch;
 
 use super::{EVERY, Members};
-use crate::cluster::join::is_final;
-use crate::cluster::outage::Outage;
+use crate::managers::join::is_final;
+use crate::managers::outage::Outage;
 
 /// The longest pause between two announcements.
 const ANNOUNCED_AGAIN: Duration = Duration::from_secs(60);

@@ -16,10 +16,10 @@ use spi::{Class, Directory, Found, Instances, interface};
 use tokio::net::TcpListener;
 
 use crate::auth::authenticate;
-use crate::cluster::config::{Adopt, Config, Start};
-use crate::cluster::join::join;
-use crate::cluster::recovery::next_lineage;
 use crate::error::Error;
+use crate::managers::config::{Adopt, Config, Start};
+use crate::managers::join::join;
+use crate::managers::recovery::next_lineage;
 
 /// Timeout for listing the instances of a plugin before a bootstrap.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);

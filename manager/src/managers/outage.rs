@@ -18,7 +18,7 @@ use raft::{MemberStatus, Replica, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::cluster::dial::Secure;
+use crate::managers::dial::Secure;
 
 /// How often it is checked whether there is a leader.
 const EVERY: Duration = Duration::from_millis(250);

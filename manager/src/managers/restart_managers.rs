@@ -13,7 +13,7 @@ use spi::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::cluster::outage::Outage;
+use crate::managers::outage::Outage;
 use crate::plugins::Plugins;
 
 /// How often it is checked whether there is a leader.
