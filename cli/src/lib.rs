@@ -3,8 +3,6 @@
 //! This is a library so that it can be compiled before RocksDB is ready to be linked. It is not an API.
 
 mod commands;
-#[cfg(all(test, feature = "default"))]
-mod compatibility;
 mod complete;
 mod contexts;
 mod examples;
@@ -22,6 +20,8 @@ mod manual;
 mod origin;
 mod original;
 mod output;
+#[cfg(all(test, feature = "default"))]
+mod previous_release;
 mod progress;
 #[cfg(all(test, feature = "default"))]
 mod reference;

@@ -1,4 +1,6 @@
 //! Generates the pages in docs/reference from the code, and fails if they are stale. `deploy/update-reference` rewrites them.
+//!
+//! The page on metrics needs a running manager, so a test in `cluster-tests` generates it.
 
 mod cluster_providers;
 mod commands;
@@ -26,7 +28,6 @@ fn the_reference_pages_match_the_code() {
         ("errors", names::errors()),
         ("waits", names::waits()),
         ("events", names::events()),
-        ("metrics", names::metrics()),
         ("limits", limits::page()),
         ("api", format!("{API_INTRODUCTION}\n{}", web::route_table())),
     ];

@@ -1,46 +1,40 @@
-//! Append-only lists of the names that programs rely on, in `cluster-tests/golden`.
+//! The list of the keys that commands print with `-o json`, in `cluster-tests/golden/json-keys.txt`.
 //!
-//! Each line is the release that introduced a name, a space, and the name.
+//! Each line is the release that introduced a key, a space, and the key.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 
-/// With a version in this variable, [`check_golden`] appends new names under that version instead of failing.
+/// With a version in this variable, [`check_json_keys`] appends new keys under that version instead of failing.
 const RECORD: &str = "INFRAKIT_TEST_RECORD";
 
-/// Fails unless every name in `golden/<file>` still works, and every current name is in that file.
-///
-/// `aliases` are further names that work, and need no line of their own.
+/// Fails unless every listed key is still printed, and every printed key is listed.
 #[track_caller]
-pub fn check_golden(file: &str, current: &BTreeSet<String>, aliases: &BTreeSet<String>) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(file);
+pub fn check_json_keys(printed: &BTreeSet<String>) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/json-keys.txt");
     let golden = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let (lost, new) = compare(&golden, current, aliases);
+    let (lost, new) = compare(&golden, printed);
     if let Ok(version) = std::env::var(RECORD) {
         let mut golden = std::fs::File::options().append(true).open(&path).expect("it is writable");
-        new.iter().for_each(|name| writeln!(golden, "{version} {name}").expect("it is written"));
+        new.iter().for_each(|key| writeln!(golden, "{version} {key}").expect("it is written"));
     } else {
         let version = env!("CARGO_PKG_VERSION");
         assert!(
             new.is_empty(),
-            "golden/{file} lacks these names. Run this test with {RECORD}={version} to append them: {new:#?}\n\
-             These names in the file no longer work: {lost:#?}"
+            "golden/json-keys.txt lacks these keys. Run this test with {RECORD}={version} to append them: {new:#?}\n\
+             These keys in the file are no longer printed: {lost:#?}"
         );
     }
-    assert!(lost.is_empty(), "these names in golden/{file} no longer work; keep them as aliases: {lost:#?}");
+    assert!(lost.is_empty(), "these keys in golden/json-keys.txt are no longer printed: {lost:#?}");
 }
 
-/// The lines whose names no longer work, and the current names that have no line.
-fn compare<'a>(
-    golden: &'a str,
-    current: &'a BTreeSet<String>,
-    aliases: &BTreeSet<String>,
-) -> (Vec<&'a str>, Vec<&'a str>) {
-    let name = |line: &'a str| line.split_once(' ').expect("a version and a name").1;
-    let recorded: BTreeSet<&str> = golden.lines().map(name).collect();
-    let lost = golden.lines().filter(|line| !current.contains(name(line)) && !aliases.contains(name(line)));
-    (lost.collect(), current.iter().map(String::as_str).filter(|it| !recorded.contains(it)).collect())
+/// The lines whose keys are no longer printed, and the printed keys that have no line.
+fn compare<'a>(golden: &'a str, printed: &'a BTreeSet<String>) -> (Vec<&'a str>, Vec<&'a str>) {
+    let key = |line: &'a str| line.split_once(' ').expect("a version and a key").1;
+    let recorded: BTreeSet<&str> = golden.lines().map(key).collect();
+    let lost = golden.lines().filter(|line| !printed.contains(key(line)));
+    (lost.collect(), printed.iter().map(String::as_str).filter(|it| !recorded.contains(it)).collect())
 }
 
 #[cfg(test)]
@@ -48,12 +42,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rename_is_reported_unless_the_old_name_is_an_alias() {
-        let golden = "0.2.0 group ls\n0.3.0 group settle\n";
-        let current = ["group ls", "group resolve"].map(String::from).into();
-        let (lost, new) = compare(golden, &current, &BTreeSet::new());
-        assert_eq!((lost, new), (vec!["0.3.0 group settle"], vec!["group resolve"]));
-        let (lost, new) = compare(golden, &current, &["group settle".to_owned()].into());
-        assert_eq!((lost, new), (vec![], vec!["group resolve"]));
+    fn a_rename_is_reported_as_a_lost_key_and_a_new_key() {
+        let golden = "0.2.0 status .leader\n0.3.0 status .nodes\n";
+        let printed = ["status .leader", "status .managers"].map(String::from).into();
+        assert_eq!(compare(golden, &printed), (vec!["0.3.0 status .nodes"], vec!["status .managers"]));
     }
 }

@@ -20,7 +20,7 @@ pub mod week;
 pub use cloud::{Cloud, CloudInstance, EC2, Vpc, cloud_group};
 pub use cluster::{Cluster, Options, group};
 pub use disk::{Disk, Mood};
-pub use golden::check_golden;
+pub use golden::check_json_keys;
 pub use history::{Call, History};
 pub use linear::{Kind, Operation, is_linearizable, unexplained};
 pub use machines::Machines;

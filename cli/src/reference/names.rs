@@ -1,4 +1,4 @@
-//! The pages on the names that scripts rely on: error codes, wait reasons, events and metrics.
+//! The pages on the names that scripts rely on: error codes, wait reasons and events.
 
 use std::collections::BTreeMap;
 
@@ -100,33 +100,5 @@ too slowly gets `EventsLost` in place of the events that it missed. Event names 
 
 {}",
         table(["event", "meaning"], rows)
-    )
-}
-
-/// Types and labels come from the golden file, which another test compares with a running manager.
-pub(super) fn metrics() -> String {
-    let (golden, code) = (read("cluster-tests/golden/metrics.txt"), read("manager/src/monitor/export.rs"));
-    let lines: Vec<&str> = golden.lines().filter_map(|it| Some(it.split_once(' ')?.1)).collect();
-    let row = |(family, kind): (&str, &str)| {
-        let name = if kind == "counter" { format!("{family}_total") } else { family.to_owned() };
-        let series = if kind == "histogram" { format!("{name}_count{{") } else { format!("{name}{{") };
-        let labels =
-            lines.iter().filter_map(|it| Some(format!("`{}`", it.strip_prefix(&series)?.strip_suffix('}')?)));
-        // The help text is the string that follows the name.
-        let (_, after) =
-            code.split_once(&format!("\"{}\",", &family["infrakit_".len()..])).expect("it is registered");
-        let help = after.split('"').nth(1).expect("it has a help text");
-        [format!("`{name}`"), kind.to_owned(), labels.collect::<Vec<_>>().join(", "), help.to_owned()]
-    };
-    let mut rows: Vec<_> = lines.iter().filter_map(|it| it.split_once(' ')).map(row).collect();
-    rows.sort();
-    format!(
-        "# Metrics
-
-A manager that was started with `--monitor HOST:PORT` serves these metrics at `/metrics`. Only the leader exports those that
-describe groups, the state of plugins, and other managers. Names and labels never change between releases.
-
-{}",
-        table(["metric", "type", "labels", "meaning"], rows)
     )
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use cluster_tests::{check_golden, free_ports, group, program, until};
+use cluster_tests::{check_json_keys, free_ports, group, program, until};
 use serde_json::Value;
 
 use super::deployment::{Cli, Deployment};
@@ -198,7 +198,7 @@ async fn every_released_json_key_is_still_printed() {
     scripts(&mut json);
     terraform_states(&mut deployment, &mut json).await;
     recovery(&mut deployment, &mut json).await;
-    check_golden("json-keys.txt", &json.keys, &BTreeSet::new());
+    check_json_keys(&json.keys);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,1 @@
+//! Checks that the commands and files in the manual of the previous release still work.
