@@ -306,6 +306,9 @@ impl Verb {
 /// The newest feature level that this program knows.
 pub const LEVEL: u32 = 5;
 
+/// The lowest feature level that can store what the planner reports. Below it, the controllers wait.
+pub const MIN_CONTROLLER_LEVEL: u32 = 3;
+
 impl Change {
     /// This change with the consent to the loss of these volumes, if there are any.
     #[must_use]

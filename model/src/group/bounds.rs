@@ -74,7 +74,7 @@ impl Bounds {
 
     /// How many more intents a group may open that has so many open: one in any case, whatever the others hold.
     pub fn open_for(&self, open: usize) -> usize {
-        if self.level >= 2 && open == 0 { self.open.max(1) } else { self.open }
+        if open == 0 { self.open.max(1) } else { self.open }
     }
 }
 

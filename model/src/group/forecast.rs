@@ -11,6 +11,7 @@ mod rehearsal;
 mod step;
 mod timeline;
 
+use crate::command::MIN_CONTROLLER_LEVEL;
 use crate::group::observed::Observed;
 use crate::ids::{GroupId, LogIndex};
 use crate::state::State;
@@ -30,5 +31,8 @@ pub fn forecast(
     index: LogIndex,
     now: Timestamp,
 ) -> Forecast {
-    Rehearsal::of(state, id, observed, index, now).run()
+    // The controllers act only after the feature level has risen this far.
+    let mut state = state.clone();
+    state.rises_to(state.level.max(MIN_CONTROLLER_LEVEL));
+    Rehearsal::of(&state, id, observed, index, now).run()
 }

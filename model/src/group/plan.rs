@@ -38,7 +38,8 @@ pub use waiting::{VolumeHold, Wait};
 
 /// The next steps for a group, in order. An empty plan means that the group is as desired.
 ///
-/// The reconciler calls it again after every step, with the latest observations.
+/// The reconciler calls it again after every step, with the latest observations. The cluster must have reached
+/// [`MIN_CONTROLLER_LEVEL`](crate::command::MIN_CONTROLLER_LEVEL).
 pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
     let mut planner = Planner::new(group, observed, now);
     planner.report_strangers();

@@ -136,7 +136,7 @@ impl State {
     ///
     /// From level 2 on, instances are known with their plugins. Until then only the ids are written, and the plugin of a stray
     /// that is being destroyed follows from its template. From level 3 on, a group stores its stable template.
-    pub(super) fn rises_to(&mut self, level: u32) {
+    pub(crate) fn rises_to(&mut self, level: u32) {
         type Migration = fn(&mut GroupState);
         let migrations: [(u32, Migration); 2] =
             [(2, GroupState::name_plugins_of_strays), (3, GroupState::derive_stable_template)];

@@ -113,9 +113,6 @@ impl<'a> Planner<'a> {
     /// Whether it is a member that another plugin lists, too: two plugins may serve one provider. The token tells it;
     /// while the other plugin shows nothing of it, it may be. A selector and its choice list one machine by two ids.
     fn is_a_member_elsewhere(&self, instance: &InstanceRef, seen: &Seen) -> bool {
-        if self.observed.bounds.level < 2 {
-            return self.group.holds(instance, self.observed.bounds.level);
-        }
         let token = seen.tag(tags::INTENT);
         let is_it = |other: &InstanceRef| {
             let listed = self.observed.seen(other).map(|it| it.tag(tags::INTENT));

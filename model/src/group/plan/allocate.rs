@@ -18,9 +18,7 @@ impl<'a> Planner<'a> {
             self.scale_in(size);
         }
         // The drain of a removed member may be waiting for room on a new one.
-        let is_removed = |it: &&RunningMember<'_>| {
-            self.observed.bounds.level >= 3 && self.mark_of(it).asked == Some(Asked::Shrink)
-        };
+        let is_removed = |it: &&RunningMember<'_>| self.mark_of(it).asked == Some(Asked::Shrink);
         let missing = (size + self.running.iter().filter(is_removed).count()).saturating_sub(self.present);
         if missing == 0 {
             return;

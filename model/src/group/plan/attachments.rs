@@ -12,7 +12,7 @@ impl Planner<'_> {
     /// Reports a change of the group's `stop_first`. The plan that reports it replaces no member, because the limits change.
     pub(super) fn check_attachments(&mut self) {
         let has_size = self.group.spec.allocation.logical_ids().is_none();
-        if self.observed.bounds.level < 3 || !has_size || is_left_out(Protection::StopFirst) {
+        if !has_size || is_left_out(Protection::StopFirst) {
             return;
         }
         let views = || self.observed.views.values().map(|view| &**view);

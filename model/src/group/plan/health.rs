@@ -42,16 +42,14 @@ impl Planner<'_> {
         // A container that is restarted on purpose is listed as failed for a moment.
         let is_restarting = self.observed.restarting.as_ref() == Some(member.instance)
             || self.mark_of(member).restarted.is_some_and(|at| listed_at < at + RESTART_GRACE);
-        // Managers of feature level 1 know neither of these facts.
-        let reports = self.observed.bounds.level >= 2;
         let since = match member.health {
             Verdict::Unhealthy { since } => since,
             Verdict::Ready | Verdict::Booting => listed_at,
         };
-        if reports && member.is_ready() && self.observed.restarting.as_ref() != Some(member.instance) {
+        if member.is_ready() && self.observed.restarting.as_ref() != Some(member.instance) {
             self.plan.unhealthy.push((slot.clone(), instance.clone(), listed_at));
         }
-        if reports && state.status == RunStatus::Failed && !is_restarting {
+        if state.status == RunStatus::Failed && !is_restarting {
             self.plan.failed.push((instance.clone(), state.to_string()));
         }
         let overdue = self.is_overdue(member, &state.to_string());
@@ -178,8 +176,7 @@ impl Planner<'_> {
     fn check_ready(&mut self, member: &RunningMember<'_>) {
         let Some(sample) = self.sample_of(member) else { return };
         let is_verdict = (sample.streak >= HEALTH_AGREES || self.is_flapping(member))
-            && self.observed.restarting.as_ref() != Some(member.instance)
-            && self.observed.bounds.level >= 2;
+            && self.observed.restarting.as_ref() != Some(member.instance);
         match sample.health {
             Health::Unhealthy if is_verdict => {
                 self.plan.unhealthy.push((member.slot.clone(), member.instance.clone(), sample.since));

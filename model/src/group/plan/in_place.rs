@@ -10,7 +10,7 @@ impl<'a> Planner<'a> {
     /// Whether members of this template are updated to the target while they run; none until their flavor has answered. That is possible
     /// only if the templates differ in nothing but the flavor's properties.
     pub(super) fn known_in_place(&self, template: Revision) -> Option<bool> {
-        if self.observed.bounds.level < 2 || !self.group.differs_by_flavor(template) {
+        if !self.group.differs_by_flavor(template) {
             return Some(false);
         }
         // A replica of 0.5.0 would ignore an update to other `FallbackTypes`.

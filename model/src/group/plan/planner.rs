@@ -116,7 +116,7 @@ pub(super) struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     pub(super) fn new(group: &'a GroupState, observed: &'a Observed, now: Timestamp) -> Self {
-        let size = (observed.bounds.level >= 3).then(|| group.spec.allocation.count() as u32);
+        let size = Some(group.spec.allocation.count() as u32);
         Planner {
             group,
             observed,
@@ -271,8 +271,7 @@ impl<'a> Planner<'a> {
 
     /// How the next instance of a slot is created. A slot with a logical ID or an exclusive attachment stays in its zone.
     pub(super) fn creation(&self, slot: &Slot, template: Revision) -> Creation {
-        let may_move =
-            self.observed.bounds.level >= 3 && slot.logical_id().is_none() && !self.group.stop_first;
+        let may_move = slot.logical_id().is_none() && !self.group.stop_first;
         let detour = if may_move { self.capacity_refusals(slot, template) / CAPACITY_REFUSALS } else { 0 };
         Creation { stable: template != self.group.target, detour }
     }

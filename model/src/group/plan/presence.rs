@@ -56,8 +56,7 @@ impl<'a> Planner<'a> {
                     let over = settled.contains(&intent);
                     taken |= !over;
                     // The slot stays reserved for its replacement.
-                    let is_removed = self.observed.bounds.level >= 3
-                        && self.group.care.mark(&occupied.instance).asked == Some(Asked::Shrink);
+                    let is_removed = self.group.care.mark(&occupied.instance).asked == Some(Asked::Shrink);
                     replaced |= !over && !is_removed && self.is_replaced_by(intent);
                     continue;
                 }
@@ -146,7 +145,7 @@ impl<'a> Planner<'a> {
         for (plugin, trouble) in self.observed.troubles.iter().chain(zones) {
             self.wait_once(Wait::for_plugin(plugin, trouble));
         }
-        if self.observed.bounds.level >= 3 && unready != self.group.care.unreachable {
+        if unready != self.group.care.unreachable {
             self.plan.unreachable = Some(unready);
         }
     }

@@ -22,7 +22,7 @@ impl<'a> Planner<'a> {
     /// Reports the new members that have failed, and a rollout that has exceeded its `ProgressDeadline`.
     pub(super) fn find_failures(&mut self, census: &Census<'a>) {
         let rolls_back = matches!(self.group.phase, Phase::RollingBack { .. });
-        if !self.can_fail() && !rolls_back || self.observed.bounds.level < 2 {
+        if !self.can_fail() && !rolls_back {
             return;
         }
         if !rolls_back {
@@ -210,8 +210,7 @@ impl<'a> Planner<'a> {
         }
         let is_active =
             self.group.phase.is_rolling_forward() || matches!(self.group.phase, Phase::RollingBack { .. });
-        let is_recorded = is_active && self.observed.bounds.level >= 2;
-        if !census.outdated.is_empty() && !is_recorded {
+        if !census.outdated.is_empty() && !is_active {
             return;
         }
         // Canaries that are the whole group bake too.

@@ -38,7 +38,7 @@ enum Remedy {
 impl<'a> Planner<'a> {
     /// Plans the remedies that are due, and the orders of operators.
     pub(super) fn remediate(&mut self) {
-        if self.observed.bounds.level < 2 || !self.is_membership_settled() {
+        if !self.is_membership_settled() {
             return;
         }
         self.end_remedies();
@@ -142,11 +142,7 @@ impl<'a> Planner<'a> {
             || healing.replaces(&self.group.spec.allocation)
             || self.may_block_its_rollout(member);
         let outlived = self.has_outlived_an_update(member);
-        if mark.is_left_alone()
-            || !has_remedy
-            || self.observed.bounds.level < 2
-            || !self.may_heal(member) && !outlived
-        {
+        if mark.is_left_alone() || !has_remedy || !self.may_heal(member) && !outlived {
             return None;
         }
         let from = match member.health {
@@ -239,7 +235,6 @@ impl<'a> Planner<'a> {
         let Some(state) = self.not_running(member) else { return false };
         let has_exited = state.ended || state.status == RunStatus::Failed && state.exit_code.is_some();
         member.health == Verdict::Booting
-            && self.observed.bounds.level >= 3
             && has_exited
             && self.now < member.since + self.group.spec.healing.boots_within()
             && !(self.group.spec.healing.start && state.can_be_started())
@@ -258,8 +253,7 @@ impl<'a> Planner<'a> {
     fn may_heal(&self, member: &RunningMember<'_>) -> bool {
         let acts = self.group.lifecycle == Lifecycle::Managed && self.group.paused.is_none();
         let is_judged = self.can_fail() && member.template == self.group.target && self.is_under_test(member);
-        // Below feature level 3 there is no stable template to heal with.
-        self.group.remedies_now() || acts && self.observed.bounds.level >= 3 && !is_judged
+        self.group.remedies_now() || acts && !is_judged
     }
 
     /// Whether the member was unhealthy before its in-place update began, and still is. That is not the template's fault.

@@ -382,7 +382,7 @@ impl<'a> Planner<'a> {
         // During a trial, a slot is emptied only if the target can refill it. The stable template would be replaced again.
         let mut refills =
             if self.group.is_on_trial() { self.trial_room_for_empty_slots() } else { usize::MAX };
-        let may_surge = self.observed.bounds.level >= 2 && self.group.spec.allocation.logical_ids().is_none();
+        let may_surge = self.group.spec.allocation.logical_ids().is_none();
         candidates
             .retain(|it| !it.incoming && !self.is_being_replaced(it.slot) && !self.is_left_to_healing(it));
         candidates.retain(|it| !self.is_backing_off(it.slot) && !self.is_given_up(it.slot));
@@ -463,8 +463,7 @@ impl<'a> Planner<'a> {
     pub(super) fn canaries_left(&mut self, census: &Census<'_>) -> usize {
         let Some(canary) = self.group.spec.updating.canary else { return usize::MAX };
         let possible = self.group.desired().saturating_sub(census.staying);
-        let can_skip = possible == 0 && self.observed.bounds.level >= 3;
-        if !self.group.awaits_promotion() || !self.group.phase.is_rolling_forward() || can_skip {
+        if !self.group.awaits_promotion() || !self.group.phase.is_rolling_forward() || possible == 0 {
             return usize::MAX;
         }
         let count = self.group.canary_count(canary);

@@ -58,7 +58,7 @@ pub struct Plan {
     pub retire: BTreeSet<InstanceRef>,
     /// Those of `retire` whose managers leave even while another manager is missing.
     pub urgent: BTreeSet<InstanceRef>,
-    /// The group's size when this was planned. Since feature level 3.
+    /// The group's size when this was planned.
     pub size: Option<u32>,
     /// The new value of the group's `stop_first`, if it changes.
     pub stop_first: Option<bool>,

@@ -165,9 +165,6 @@ fn a_cluster_with_too_much_under_way_says_so_and_looks_again() {
     let plan = story.plan();
     assert!(plan.waits.contains(&Wait::Others), "{plan:?}");
     assert_eq!((story.told(), plan.wake_at), (vec!["create slot 0".into()], Some(story.now + HEALTH_EVERY)));
-    // Until all managers know it, none is.
-    story.observed.bounds.level = 1;
-    assert!(story.told().is_empty());
     story.observed.bounds.open = 1;
     assert_eq!(story.told(), ["create slot 0"]);
 }

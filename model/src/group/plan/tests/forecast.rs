@@ -167,3 +167,13 @@ fn what_is_too_large_to_be_foretold_to_its_end_says_so() {
     assert!(foretold.truncated && foretold.steps.len() >= crate::limits::LARGEST_BATCH);
     assert!(!Story::of(3).foretold().truncated);
 }
+
+#[test]
+fn while_the_controllers_wait_a_forecast_shows_what_they_will_do_after_the_upgrade() {
+    let mut story = Story::of(2).settles().wants("v2", Allocation::Size(2));
+    let upgraded = told(&story.foretold());
+    for level in [1, 2] {
+        story.state.level = level;
+        assert_eq!(told(&story.foretold()), upgraded, "level {level}");
+    }
+}

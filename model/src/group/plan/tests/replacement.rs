@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::group::report::Finding;
+use crate::group::spec::Amount;
 
 /// What the next plan claims is granted, and nothing of it has come true yet.
 fn grant(story: &mut Story) -> Vec<IntentId> {
@@ -63,12 +64,16 @@ fn scaling_in_while_a_slot_is_taken_over_takes_nobody_in_its_place() {
 
 #[test]
 fn scaling_in_while_one_is_replaced_takes_nobody_else() {
-    let mut story = Story::of(2);
-    story.state.level = 1;
-    let mut story = story.settles().wants("v2", Allocation::Size(2));
+    let stop_first = |size| {
+        let mut spec = spec("v2", Allocation::Size(size));
+        spec.updating.max_surge = Some(Amount::Members(0));
+        spec
+    };
+    let mut story = Story::of(2).settles();
+    story.commit(stop_first(2));
     until_told(&mut story, "destroy i001: rolling_update");
     grant(&mut story);
-    story.commit(spec("v2", Allocation::Size(1)));
+    story.commit(stop_first(1));
     goes_on(&mut story);
     let other = story.held_by(&Slot::Ordinal(1)).expect("it is held");
     assert_eq!(other.terminating, None, "only one would be left otherwise");

@@ -76,22 +76,6 @@ fn pets_are_replaced_one_at_a_time_and_the_old_goes_first() {
 }
 
 #[test]
-fn what_older_managers_do_not_know_is_not_planned() {
-    let mut story = Story::of(2).settles();
-    story.state.level = 1;
-    let mut story = story.wants("v2", Allocation::Size(2));
-    story.look();
-    assert_eq!(story.told(), ["destroy i001: rolling_update"], "as they do it");
-    let healthy = story.held_by(&Slot::Ordinal(1)).expect("it is held").instance.clone();
-    let sample =
-        HealthSample { streak: 9, ..HealthSample::after(None, Health::Unhealthy, "no".into(), story.now) };
-    story.observed.health.insert(healthy, sample);
-    assert!(story.plan().unhealthy.is_empty());
-    assert_eq!(story.report().level(), 0);
-    story.settles().is_as_declared();
-}
-
-#[test]
 fn a_template_that_changes_while_one_is_taken_over_ends_with_the_last() {
     let mut story = Story::of(3).settles().wants("v2", Allocation::Size(3));
     story.step();
