@@ -228,13 +228,6 @@ pub(crate) fn condition_json(it: &api::proto::Condition) -> Value {
     })
 }
 
-/// Adds `message` to an object, also under the key `because` that 0.2.0 had for it.
-pub(crate) fn with_message(mut object: Value, message: &str) -> Value {
-    object["message"] = json!(message);
-    object["because"] = json!(message);
-    object
-}
-
 /// A time for programs: RFC 3339 in UTC.
 pub(crate) fn rfc3339(at_ms: u64) -> String {
     jiff::Timestamp::from_millisecond(at_ms as i64)

@@ -120,7 +120,7 @@ class Cluster:
         check(len(machines()) == 5, f"the machines are {machines()}")
         for group in (self.group, "workers"):
             status = query("group", "describe", group)
-            check(status["ready"] == status["desired"], f"{group}: {status['waiting']}")
+            check(status["ready"] == status["desired"], f"{group}: {status['waits']}")
             check({it["instance"] for it in status["slots"]} <= set(machines().values()), f"{group} has lost a machine")
         self.check_nodes()
         return True

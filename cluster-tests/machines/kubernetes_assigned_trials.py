@@ -119,7 +119,7 @@ def assigned_roll(cluster: AssignedKubernetes) -> str:
         ready.append(is_ready(cluster.api.call(f"/api/v1/nodes/{node}", timeout=3)))
 
     def is_held() -> bool:
-        return f"proxy of the Node {node}" in str(query("group", "describe", cluster.group)["waiting"])
+        return f"proxy of the Node {node}" in str(query("group", "describe", cluster.group)["waits"])
 
     infrakit("instance", "protect", workers[absent])
     power_off(workers[absent])

@@ -49,7 +49,7 @@ class StockKubernetes(Kubernetes):
 
     def is_whole(self) -> bool:
         groups = [query("group", "describe", it) for it in (self.group, "workers")]
-        check(all(it["ready"] == it["desired"] for it in groups), str([it["waiting"] for it in groups]))
+        check(all(it["ready"] == it["desired"] for it in groups), str([it["waits"] for it in groups]))
         found = sorted((it["status"]["addresses"][0]["address"], is_ready(it)) for it in self.api.nodes().values())
         check(found == [(it, True) for it in sorted(machines())], f"the Nodes are {found}")
         return len(found) == sum(it["desired"] for it in groups)

@@ -96,7 +96,7 @@ pub(crate) async fn run(verb: FlavorVerb, global: &Global) -> Result<u8, Failure
                 Health::Unhealthy => "Unhealthy",
                 Health::Unknown => "Unknown",
             };
-            let value = output::with_message(json!({"instance": id, "health": health}), &verdict.message);
+            let value = json!({"instance": id, "health": health, "message": verdict.message});
             if !output::object(global.output, "Health", value)? {
                 let message =
                     if verdict.message.is_empty() { String::new() } else { format!(": {}", verdict.message) };

@@ -172,10 +172,10 @@ async fn test(name: &str, properties: &str, global: &Global) -> Result<u8, Failu
             .map(|(check, outcome)| match outcome {
                 spi::conformance::Outcome::Passed => json!({"check": check, "outcome": "Passed"}),
                 spi::conformance::Outcome::Failed(why) => {
-                    output::with_message(json!({"check": check, "outcome": "Failed"}), why)
+                    json!({"check": check, "outcome": "Failed", "message": why})
                 }
                 spi::conformance::Outcome::Skipped(why) => {
-                    output::with_message(json!({"check": check, "outcome": "Skipped"}), why)
+                    json!({"check": check, "outcome": "Skipped", "message": why})
                 }
             })
             .collect();

@@ -183,7 +183,7 @@ class Cluster:
         nodes, expected = sorted(self.nodes(laptop)), sorted(f"{it['private']}=ready" for it in servers)
         check(nodes == expected, f"the nodes are {nodes} instead of {expected}")
         group = json.loads(self.infrakit("group", "describe", f"{self.name}-{CONTROL_PLANE}", "-o", "json", laptop=laptop))
-        check(group["ready"] == group["desired"], f"the control plane is not ready: {group['waiting']}")
+        check(group["ready"] == group["desired"], f"the control plane is not ready: {group['waits']}")
         return True
 
     def apply(self, spec, *options):

@@ -39,18 +39,13 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
         "preserved": group.preserved,
         "conditions": group.conditions.iter().map(output::condition_json).collect::<Vec<_>>(),
         "observedAt": group.observed_at_ms.map(rfc3339),
-        // The keys of 0.2.0.
-        "life": group.lifecycle,
-        "wanted": group.desired,
-        "living": group.running,
-        "waiting": api::legacy::waiting(group),
     });
     if slots {
         value["volumes"] = group.volumes.iter().map(output::volume_json).collect();
         let slots: Vec<Value> = in_order(&group.slots)
             .into_iter()
             .map(|slot| {
-                let value = json!({
+                json!({
                     "slot": slot.slot,
                     "generation": slot.generation,
                     "instance": if slot.instance.is_empty() { Value::Null } else { json!(slot.instance) },
@@ -60,8 +55,8 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
                     "incoming": slot.incoming,
                     "addresses": slot.addresses,
                     "zone": Some(&slot.zone).filter(|it| !it.is_empty()),
-                });
-                output::with_message(value, &slot.message)
+                    "message": slot.message,
+                })
             })
             .collect();
         value["slots"] = json!(slots);

@@ -78,11 +78,14 @@ fn print(plugins: Vec<(Option<&str>, &pb::Plugin)>, global: &Global) -> Result<(
             let known = [&object.interface, &plugin.version, &plugin.protocol]
                 .map(|it| Some(it).filter(|it| !it.is_empty()));
             let [interface, version, protocol] = known;
-            let item = json!({
+            let mut item = json!({
                 "name": object.name, "interface": interface, "version": version, "protocol": protocol,
                 "status": if is_dead { "Dead" } else { "Running" }, "address": plugin.address, "manager": manager,
             });
-            items.push(if is_dead { output::with_message(item, &plugin.error) } else { item });
+            if is_dead {
+                item["message"] = json!(plugin.error);
+            }
+            items.push(item);
             let mut row = vec![object.name.clone()];
             row.extend(known.map(|it| it.map_or_else(|| "-".to_owned(), String::clone)));
             row.push(if is_dead { format!("Dead ({})", plugin.error) } else { "Running".to_owned() });

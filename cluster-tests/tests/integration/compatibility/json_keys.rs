@@ -200,18 +200,3 @@ async fn every_released_json_key_is_still_printed() {
     recovery(&mut deployment, &mut json).await;
     check_json_keys(&json.keys);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_keys_of_0_2_0_have_the_values_of_their_successors() {
-    let deployment = Deployment::start(&program(), 1).await;
-    deployment.write("web.yaml", &group("web", 3, "v1"));
-    deployment.write("lab/faults/provision", "error");
-    deployment.cli.succeeds("group commit web.yaml");
-    let has_reasons =
-        |it: &Value| it["waits"][0].is_object() && it["slots"][0]["message"].as_str() > Some("");
-    let web =
-        until("it waits", async || Some(deployment.cli.json("group describe web")).filter(has_reasons)).await;
-    assert_eq!((&web["life"], &web["wanted"], &web["living"]), (&"Managed".into(), &3.into(), &0.into()));
-    assert_eq!(web["waiting"][0], web["waits"][0]["message"]);
-    assert_eq!(web["slots"][0]["because"], web["slots"][0]["message"]);
-}
