@@ -65,13 +65,6 @@ pub(crate) fn known(command: &Command) -> Vec<String> {
     own.map(str::to_owned).chain(GLOBAL.map(str::to_owned)).collect()
 }
 
-/// The option that had this name before.
-fn renamed<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
-    let start = command.find_subcommand("manager")?.find_subcommand("start")?;
-    let had = |arg: &&clap::Arg| arg.get_all_aliases().is_some_and(|all| all.contains(&name));
-    start.get_arguments().find(had)?.get_long()
-}
-
 fn is_flag(command: &Command, option: &str) -> bool {
     let start = command.find_subcommand("manager").and_then(|it| it.find_subcommand("start"));
     let mut all = start.into_iter().chain([command]).flat_map(Command::get_arguments);
@@ -86,19 +79,15 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
     let (found, warnings) = draft::options_with_warnings(path, bytes)?;
     crate::files::warn(&warnings);
     let known = known(command);
-    let line_of = |option: &str| {
-        let means = |it: &&Setting| renamed(command, &it.key).unwrap_or(&it.key) == option;
-        found.iter().find(means).map_or(1, |it| it.place.line)
-    };
+    let line_of = |option: &str| found.iter().find(|it| it.key == option).map_or(1, |it| it.place.line);
     let (mut settings, mut problems) = (Vec::new(), Vec::new());
-    for Setting { place, key: written, values } in &found {
-        let key = renamed(command, written).unwrap_or(written);
+    for Setting { place, key, values } in &found {
         let at = format!("{path}:{}", place.line);
         if !known.iter().any(|option| option == key) {
             let nearest = known.iter().map(|option| (strsim::damerau_levenshtein(option, key), option)).min();
             let meant = nearest.filter(|(distance, _)| *distance <= 3);
             let meant = meant.map_or_else(String::new, |(_, option)| format!("; did you mean `{option}`?"));
-            problems.push(format!("{at}: unknown option `{written}`{meant}"));
+            problems.push(format!("{at}: unknown option `{key}`{meant}"));
             continue;
         }
         match values {
@@ -234,8 +223,6 @@ mod tests {
         assert_eq!(as_filed.listen, "127.0.0.1:7701");
         let said = start(file, &["--name", "m2", "--join=c:3"]).expect("it is read");
         assert_eq!((said.name.as_str(), said.join), ("m2", vec!["c:3".to_owned()]));
-        let renamed = "name: m1\ndata-dir: /d\nno-rescue: true\n";
-        assert!(start(renamed, &[]).expect("it is read").no_restart_managers);
         let bootstraps = start(file, &["--bootstrap"]).expect("it is read");
         assert!(bootstraps.bootstrap && bootstraps.join.is_empty());
         assert!(start("name: m1\ndata-dir: /d\nbootstrap: true\n", &[]).expect("it is read").bootstrap);

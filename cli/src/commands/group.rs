@@ -69,7 +69,6 @@ pub(crate) enum GroupVerb {
     ///
     /// Check at the infrastructure provider whether the instance exists, then pass --instance or --absent.
     /// The managers trust your answer.
-    #[command(alias = "settle")]
     Resolve {
         /// Group name
         #[arg(value_parser = group_name)]

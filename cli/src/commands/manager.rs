@@ -132,7 +132,7 @@ pub(crate) struct ManagerStart {
     /// By default, after 30 s without a leader (the setting `infrakit/start-managers-after`), stopped manager
     /// machines are started through their instance plugin, if the plugin supports it. Set this flag before
     /// you deliberately stop a majority of the managers.
-    #[arg(long, alias = "no-rescue")]
+    #[arg(long)]
     pub(crate) no_restart_managers: bool,
     /// Reconcile nothing while this manager is the leader
     ///

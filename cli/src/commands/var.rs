@@ -21,7 +21,7 @@ pub(crate) enum VarVerb {
         key: String,
     },
     /// Remove a variable, or reset a cluster setting to its default
-    #[command(aliases = ["delete", "remove", "unset"])]
+    #[command(aliases = ["delete", "remove"])]
     Rm {
         /// Variable name
         key: String,
