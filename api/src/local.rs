@@ -43,13 +43,7 @@ pub fn socket_of(address: &str) -> Option<PathBuf> {
 }
 
 fn socket_in(dir: &Path, address: &str, namespace: u64) -> Option<PathBuf> {
-    let (own, shared) = (dir.join(file_in(address, namespace)), dir.join(file(address)));
-    if own.is_symlink() {
-        return Some(own);
-    }
-    // A manager before 0.4.0 publishes only the name without a namespace.
-    let target = std::fs::read_link(&shared).ok()?;
-    names_of(dir, address).all(|it| std::fs::read_link(it).is_ok_and(|it| it != target)).then_some(shared)
+    Some(dir.join(file_in(address, namespace))).filter(|link| link.is_symlink())
 }
 
 /// The socket of the only manager on this machine that listens on `address` in another network namespace, as in a test bed.
@@ -68,7 +62,7 @@ fn only_socket(dir: &Path, address: &str) -> Option<PathBuf> {
 
 /// The names of `address` in all network namespaces.
 fn names_of(dir: &Path, address: &str) -> impl Iterator<Item = PathBuf> + use<> {
-    let prefix = file(address).replace(".sock", "@");
+    let prefix = file_prefix(address);
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter(move |it| it.file_name().to_string_lossy().starts_with(&prefix)).map(|it| it.path())
 }
@@ -88,14 +82,11 @@ pub fn publish(address: &str, socket: &Path) -> io::Result<()> {
 }
 
 fn publish_in(dir: &Path, address: &str, namespace: u64, socket: &Path) -> io::Result<()> {
-    let link = |path: &Path| match std::fs::remove_file(path) {
+    let link = dir.join(file_in(address, namespace));
+    match std::fs::remove_file(&link) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => std::os::unix::fs::symlink(socket, path),
-    };
-    link(&dir.join(file_in(address, namespace)))?;
-    // For clients before 0.4.0. A manager in another namespace keeps this name while it runs.
-    let shared = dir.join(file(address));
-    if is_deserted(&shared) { link(&shared) } else { Ok(()) }
+        _ => std::os::unix::fs::symlink(socket, link),
+    }
 }
 
 /// Removes the names of managers that were killed: nobody listens there any more.
@@ -128,24 +119,24 @@ fn is_deserted(path: &Path) -> bool {
     matches!(tried, Err(rustix::io::Errno::CONNREFUSED | rustix::io::Errno::NOENT))
 }
 
-/// Withdraws the names that still point to this socket.
+/// Withdraws the name of `address`, if it still points to this socket.
 pub fn withdraw(address: &str, socket: &Path) {
-    for path in [file(address), file_in(address, namespace())].map(|it| runtime_dir().join(it)) {
-        if std::fs::read_link(&path)
-            .is_ok_and(|leads| std::path::absolute(socket).is_ok_and(|it| it == leads))
-        {
-            // If it cannot be removed, clients find that nothing listens there.
-            let _ = std::fs::remove_file(path);
-        }
+    let link = runtime_dir().join(file_in(address, namespace()));
+    if let Ok(target) = std::fs::read_link(&link)
+        && std::path::absolute(socket).is_ok_and(|socket| socket == target)
+    {
+        // If it cannot be removed, clients find that nothing listens there.
+        let _ = std::fs::remove_file(link);
     }
 }
 
-fn file(address: &str) -> String {
-    format!("{}.sock", address.replace('/', "_"))
+/// How the names of `address` begin in every network namespace.
+fn file_prefix(address: &str) -> String {
+    format!("{}@", address.replace('/', "_"))
 }
 
 fn file_in(address: &str, namespace: u64) -> String {
-    file(&format!("{address}@{namespace:x}"))
+    format!("{}{namespace:x}.sock", file_prefix(address))
 }
 
 #[cfg(test)]
