@@ -80,8 +80,8 @@ impl PlanFile {
         }
     }
 
-    /// Whether `plans` is the whole plan, so that `Groups.CommitPlan` and earlier releases can apply it.
-    pub fn has_only_groups(&self) -> bool {
+    /// Whether `plans` is the whole plan, which format 1 can hold.
+    fn has_only_groups(&self) -> bool {
         self.objects.is_empty()
             && self.apply_set.is_empty()
             && self.pruned.is_none()

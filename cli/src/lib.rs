@@ -6,6 +6,7 @@ mod commands;
 mod complete;
 mod contexts;
 mod examples;
+mod feature_level;
 mod fields;
 mod file_url;
 mod files;

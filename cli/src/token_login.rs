@@ -27,9 +27,13 @@ pub(crate) async fn log_in(at: &Addresses, token: &JoinToken, name: &str) -> Res
         _ => Failure::from(error),
     })?;
     let credentials = request.granted(reply.certificate, reply.trusted).to_pem();
-    // A manager before 0.4.0 returns no name.
-    let user = if reply.name.is_empty() { name.to_owned() } else { reply.name };
-    Ok(Context { managers: at.to_string(), user, role: reply.role, credentials, ..Context::default() })
+    Ok(Context {
+        managers: at.to_string(),
+        user: reply.name,
+        role: reply.role,
+        credentials,
+        ..Context::default()
+    })
 }
 
 /// Credentials for the token in `INFRAKIT_TOKEN`, which last for this process only. None if there is no token, or if a manager's

@@ -24,8 +24,7 @@ pub(crate) struct BackupArgs {
     /// File that holds the key with which the backup is encrypted
     ///
     /// If KEY_FILE does not exist, the command creates it and saves the cluster's backup key in it (see
-    /// --export-key). A cluster has a backup key only after all its managers run 0.4.0 or later (feature
-    /// level 3); until then, the command saves a new random key.
+    /// --export-key).
     ///
     /// Without --key-file, the command uses the cluster's backup key, and saves it in
     /// ~/.config/infrakit/backup-keys.

@@ -60,7 +60,7 @@ async fn cluster(global: &Global, with_plugins: bool) -> Result<Vec<Finding>, Fa
         let request = DiagnoseRequest { skip_plugins: !with_plugins, require_leader: true };
         let patient = client.clone().with_deadline(DIAGNOSIS_TIMEOUT);
         match patient.call(async |c| c.diagnostics().diagnose(request).await).await {
-            // The manager that answered is of an earlier release, or is cut off from the leader.
+            // The manager that answered is cut off from the leader.
             Err(error) if error.code == Code::Conflict => {}
             other => return Ok(other?.findings),
         }

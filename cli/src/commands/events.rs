@@ -115,10 +115,6 @@ impl Shown {
             self.skips -= 1;
             return false;
         }
-        if entry < self.entry {
-            // An older manager tells everything again.
-            return false;
-        }
         if entry != self.entry {
             (self.entry, self.of_entry, self.skips) = (entry, 0, 0);
         }
@@ -181,11 +177,5 @@ mod tests {
         // The next manager begins with the last entry, and with one more event of it than was shown.
         shown.skips = shown.of_entry;
         assert_eq!([7, 7, 8].map(|entry| shown.is_new(entry)), [false, true, true]);
-        // An older one begins with everything.
-        shown.skips = shown.of_entry;
-        assert_eq!(
-            [3, 5, 5, 7, 7, 8, 9].map(|entry| shown.is_new(entry)),
-            [false, false, false, false, false, false, true]
-        );
     }
 }

@@ -17,8 +17,8 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let client = client(global).await?;
     let mut status = client.status().await?;
     let pb::ObjectList { objects, prunes, .. } = match status.outage {
-        None if status.level >= 3 => reads::object_list(&client, "", 0).await?,
-        _ => pb::ObjectList::default(),
+        None => reads::object_list(&client, "", 0).await?,
+        Some(_) => pb::ObjectList::default(),
     };
     let prune_json = |it: &pb::PendingPrune| json!({"applySet": it.apply_set, "names": it.names, "waitingFor": it.waiting_for});
     let value = json!({

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::{client, duration, request_id};
+use crate::feature_level;
 use crate::global::Global;
 use crate::output::{self, rfc3339};
 use crate::report::Failure;
@@ -122,19 +123,14 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
 
 /// Creates a token. The secret is created here; only its digest is sent.
 pub(super) async fn draw(request: pb::CreateTokenRequest, client: &Client) -> Result<JoinToken, Failure> {
+    if !request.name.is_empty() || request.login_lifetime_ms.is_some() {
+        feature_level::require(client, "--name and --login-expires").await?;
+    }
     // The authority of the cluster is in the reply.
     let mut token = JoinToken::draw(Fingerprint::of(&Vec::new().into()));
     let request =
         pb::CreateTokenRequest { request_id: request_id(), id: token.id().as_str().to_owned(), ..request };
     let reply = client.call(async |c| c.access().create_token(request.clone()).await).await?;
-    if !reply.knows_login_rules && (!request.name.is_empty() || request.login_lifetime_ms.is_some()) {
-        let request = pb::RevokeTokenRequest { request_id: request_id(), id: request.id };
-        client.call(async |c| c.access().revoke_token(request.clone()).await).await?;
-        return Err(Failure::new(
-            "the leader's version does not support --name and --login-expires; no token was issued",
-        )
-        .remedy("upgrade all managers to 0.4.0 or later, or omit these options"));
-    }
     token.authority = Fingerprint::of(&reply.authority.into());
     Ok(token)
 }

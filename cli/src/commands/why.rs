@@ -2,7 +2,7 @@
 
 mod text;
 
-use api::{Code, proto as pb};
+use api::proto as pb;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -24,12 +24,9 @@ pub(crate) struct WhyArgs {
 
 pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
     let about = joined(&args.what, args.name_after_kind.as_deref())?;
-    let (client, request) = (client(global).await?, pb::ExplainRequest { about });
-    let explanation = match client.call(async |c| c.diagnostics().explain(request.clone()).await).await {
-        // The managers of earlier releases do not have the call.
-        Err(error) if error.code == Code::Conflict => diagnosis::why::explain(&client, &request.about).await,
-        other => other,
-    }?;
+    let client = client(global).await?;
+    let request = pb::ExplainRequest { about };
+    let explanation = client.call(async |c| c.diagnostics().explain(request.clone()).await).await?;
     match &explanation.object {
         Some(object) => objects::print_explanation(object, &explanation.summary, global)?,
         None => print(&request.about, &explanation, global)?,

@@ -1,7 +1,9 @@
 //! A plan that is kept: what is committed is what was shown, or nothing.
 
+use api::{Code, PlanFile, proto as pb};
 use cluster_tests::{Cluster, group, until};
 use model::InstanceId;
+use model::draft::{self, Yaml};
 use spi::{Call, Instances};
 
 fn text(bytes: &[u8]) -> String {
@@ -67,4 +69,37 @@ async fn a_plan_is_committed_as_it_was_shown_or_not_at_all() {
     let unknown = cluster.run(&["group", "diff", "web", "1", "7"], b"");
     assert_eq!(unknown.status.code(), Some(4));
     assert!(text(&unknown.stderr).contains("available revisions: 1, 2"), "{unknown:?}");
+}
+
+/// The command line uses `Objects.Plan` and `Objects.Apply`. Other clients may use these calls.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_groups_service_commits_a_saved_plan_unless_it_is_out_of_date() {
+    let cluster = Cluster::of(1).await;
+    let client = cluster.client();
+    let plan = async |version: &str| {
+        let draft = draft::read("", group("web", 0, version).as_bytes(), Yaml::Unsaid).expect("a valid file");
+        let spec = Some(api::spec(&draft.specs[0], model::Revision(0)));
+        let items = vec![pb::CommitItem { spec, if_revision: None }];
+        let request = pb::CommitRequest { items, ..Default::default() };
+        let reply = client.call(async |c| c.groups().plan(request.clone()).await).await.expect("a plan");
+        let PlanFile { cluster, lineage, plans, .. } = PlanFile::of(request, reply);
+        pb::CommitPlanRequest { cluster, lineage, plans, ..Default::default() }
+    };
+
+    let first = plan("v1").await;
+    let commit_first = async || client.call(async |c| c.groups().commit_plan(first.clone()).await).await;
+    assert_eq!(commit_first().await.expect("the plan is current").committed[0].revision, 1);
+    assert_eq!(commit_first().await.expect_err("the group exists now").code, Code::Conflict);
+
+    let second = pb::ApplyRequest {
+        what: Some(pb::apply_request::What::Plan(plan("v2").await)),
+        note: "a newer image".to_owned(),
+        apply_set: "prod".to_owned(),
+    };
+    client.call(async |c| c.groups().apply(second.clone()).await).await.expect("the plan is current");
+    let web = cluster.describe("web").await.expect("it is stored");
+    assert_eq!(web.revision, 2);
+    assert_eq!(web.apply_set, "prod");
+    let (history, _) = cluster.expect(0, "rollout history web");
+    assert!(history.contains("a newer image"), "{history}");
 }

@@ -1,7 +1,7 @@
 //! `why`, `doctor` and inventories, computed from replies of the public API.
 //!
-//! The managers run this code to answer the services `Diagnostics` and `Discovery`. The CLI runs it itself only where they cannot:
-//! with the managers of an earlier release, and for `doctor` while there is no leader.
+//! The managers run this code to answer the services `Diagnostics` and `Discovery`. The CLI runs it for `inventory`, and for
+//! `doctor` while there is no leader.
 
 pub mod doctor;
 pub mod inventory;

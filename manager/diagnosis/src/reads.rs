@@ -40,14 +40,10 @@ pub async fn prunes(client: &Client) -> Result<Vec<pb::PendingPrune>, api::Error
     Ok(object_list(client, "", 1).await?.prunes)
 }
 
-/// The list of a manager before 0.4.0 is empty.
+/// The first page of the objects, or all for a `page_size` of 0, with the pending prunes.
 pub async fn object_list(client: &Client, kind: &str, page_size: u32) -> Result<pb::ObjectList, api::Error> {
     let request = pb::ListObjectsRequest { kind: kind.to_owned(), page_size, ..Default::default() };
-    match client.call(async |c| c.objects().list(request.clone()).await).await {
-        // This call has no other conflict than an unsupported request.
-        Err(error) if error.code == api::Code::Conflict => Ok(pb::ObjectList::default()),
-        other => other,
-    }
+    client.call(async |c| c.objects().list(request.clone()).await).await
 }
 
 /// The plugins of each manager, by the manager's name.

@@ -13,8 +13,8 @@ use crate::contexts;
 use crate::global::Global;
 use crate::report::{self, Failure, INVALID_FILE};
 
-pub(crate) fn load(path: &Path, may_create: bool) -> Result<Key, Failure> {
-    key(path, may_create).map_err(|error| {
+pub(crate) fn load(path: &Path) -> Result<Key, Failure> {
+    key(path, false).map_err(|error| {
         Failure::new("cannot load the backup key")
             .cause(error.to_string())
             .remedy("pass the key file with --key-file, and give it mode 600; nothing was changed")
@@ -29,7 +29,7 @@ pub(crate) fn directory() -> Result<PathBuf, Failure> {
 fn saved(id: &str) -> Option<Key> {
     let files = std::fs::read_dir(directory().ok()?).ok()?.flatten().map(|it| it.path());
     let named = files.filter(|it| it.to_string_lossy().ends_with(&format!("-{id}.key")));
-    named.filter_map(|it| load(&it, false).ok()).find(|it| it.id() == id)
+    named.filter_map(|it| load(&it).ok()).find(|it| it.id() == id)
 }
 
 /// The key of an existing backup: in the named file, or else in [`directory`] or in a manager's data directory. Releases before 0.6.0
@@ -44,12 +44,12 @@ pub(super) fn find(
         return Ok(key);
     }
     let first = named.map_or_else(|| backup.with_file_name(KEY_FILE), Path::to_owned);
-    let loaded = load(&first, false);
+    let loaded = load(&first);
     let needed = &head.key_id;
     if needed.is_empty() || loaded.as_ref().is_ok_and(|it| it.id() == *needed) {
         return loaded;
     }
-    let copy = data_dir.filter(|_| named.is_none()).and_then(|dir| load(&dir.join(KEY_COPY), false).ok());
+    let copy = data_dir.filter(|_| named.is_none()).and_then(|dir| load(&dir.join(KEY_COPY)).ok());
     copy.filter(|it| it.id() == *needed).ok_or_else(|| {
         let failure = Failure::new(format!("{} needs the backup key {needed}", backup.display())).remedy(
             "pass the file with that key to --key-file. To get the cluster's backup key, run `infrakit backup --export-key \
@@ -94,26 +94,22 @@ pub(super) async fn for_new_backup(
     named: Option<&Path>,
     global: &Global,
 ) -> Result<Key, Failure> {
-    if let Some(path) = named.filter(|it| it.exists()) {
-        return load(path, false);
+    if let Some(path) = named {
+        return if path.exists() { load(path) } else { export(path, global).await };
     }
     // The user may hold a copy of only this key, so a backup with another one could not be restored.
     let beside = backup.with_file_name(KEY_FILE);
-    if named.is_none() && beside.exists() {
+    if beside.exists() {
         report::warn(&format!(
             "{} opens the backups beside it; move it elsewhere, and pass --key-file",
             beside.display()
         ));
-        return load(&beside, false);
+        return load(&beside);
     }
     let client = client(global).await?;
     let status = client.status().await?;
-    let has_key = status.level >= 3;
-    if let Some(path) = named {
-        return if has_key { export(path, global).await } else { load(path, true) };
-    }
     // This does not count as an export, so `doctor` still asks for a copy. The home directory of a pipeline may not last.
-    let key = if has_key { fetch(&client, false).await? } else { Key::draw() };
+    let key = fetch(&client, false).await?;
     let directory = directory()?;
     let path = directory.join(format!("{}-{}.key", model::ClusterId::new(&status.cluster).short(), key.id()));
     let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);

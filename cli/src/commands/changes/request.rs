@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use api::{Client, Code, proto as pb};
+use api::{Client, proto as pb};
 use clap::Args;
 
 use super::validation::validated;
 use crate::commands::{duration, request_id};
+use crate::feature_level;
 use crate::report::Failure;
 
 #[derive(Args)]
@@ -56,68 +57,42 @@ pub(crate) fn briefly(name: &str) -> pb::GroupRequest {
     pb::GroupRequest { brief: true, ..about(name) }
 }
 
-/// The same request for the calls that managers before 0.4.0 know too, if they can express it.
-fn only_groups(request: &pb::ApplyObjectsRequest) -> Option<&pb::CommitRequest> {
-    let is_plain = request.objects.is_empty() && request.apply_set.is_empty() && request.note.is_empty();
-    request.commit.as_ref().filter(|_| {
-        is_plain && request.if_plan.is_none() && request.takeovers.is_empty() && !request.allow_data_loss
-    })
+/// The part of a request that a manager before 0.5.0 would ignore, while it applies the rest.
+fn newer_feature(request: &pb::ApplyObjectsRequest) -> Option<&'static str> {
+    if request.if_plan.is_some() {
+        Some("a saved plan")
+    } else if request.prune {
+        Some("--prune")
+    } else if !request.takeovers.is_empty() {
+        Some("imports and renames")
+    } else {
+        None
+    }
 }
 
-/// A manager before 0.5.0 ignores `prune`.
-fn cannot_prune(outcome: &str) -> api::Error {
-    api::Error::new(
-        Code::Conflict,
-        "the leader runs a release before 0.5.0, which cannot prune for this client",
-    )
-    .remedy(format!("upgrade the managers, or use the `infrakit` of their release; {outcome}"))
+async fn check_level(client: &Client, request: &pb::ApplyObjectsRequest) -> Result<(), api::Error> {
+    match newer_feature(request) {
+        Some(feature) => feature_level::require(client, feature).await,
+        None => Ok(()),
+    }
 }
 
 pub(super) async fn plan(
     client: &Client,
     request: &pb::ApplyObjectsRequest,
 ) -> Result<pb::ObjectsPlan, api::Error> {
-    let call = async |c: api::Services| match only_groups(request) {
-        Some(groups) => Ok(c
-            .groups()
-            .plan(groups.clone())
-            .await?
-            .map(|it| pb::ObjectsPlan { groups: Some(it), ..Default::default() })),
-        None => c.objects().plan(request.clone()).await,
-    };
-    let plan = validated(async || client.call(&call).await).await?;
-    if !request.takeovers.is_empty() && plan.takeovers.is_none() {
-        return Err(api::Error::new(
-            Code::Conflict,
-            "the leader runs a release before 0.5.0, which cannot rename or import",
-        )
-        .remedy("upgrade the managers; nothing was changed"));
-    }
-    if request.prune && plan.pruned.is_none() { Err(cannot_prune("nothing was changed")) } else { Ok(plan) }
+    check_level(client, request).await?;
+    let call = async |c: api::Services| c.objects().plan(request.clone()).await;
+    validated(async || client.call(&call).await).await
 }
 
 pub(super) async fn apply(
     client: &Client,
     request: &pb::ApplyObjectsRequest,
 ) -> Result<pb::ObjectsApplied, api::Error> {
-    // A manager before 0.5.0 would ignore them, and create new instances.
-    if !request.takeovers.is_empty() && request.if_plan.is_none() {
-        plan(client, request).await?;
-    }
-    let call = async |c: api::Services| match only_groups(request) {
-        Some(groups) => Ok(c
-            .groups()
-            .commit(groups.clone())
-            .await?
-            .map(|it| pb::ObjectsApplied { groups: Some(it), ..Default::default() })),
-        None => c.objects().apply(request.clone()).await,
-    };
-    let applied = validated(async || client.call(&call).await).await?;
-    if request.prune && applied.pruned.is_none() {
-        Err(cannot_prune("the specs were applied"))
-    } else {
-        Ok(applied)
-    }
+    check_level(client, request).await?;
+    let call = async |c: api::Services| c.objects().apply(request.clone()).await;
+    validated(async || client.call(&call).await).await
 }
 
 /// What the user adds to the specs or the saved plan.
@@ -125,4 +100,28 @@ pub(super) struct Consent {
     pub(super) note: String,
     pub(super) yes: bool,
     pub(super) allow_data_loss: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_requests_that_0_4_0_would_misread_need_the_feature_level() {
+        let plain = pb::ApplyObjectsRequest {
+            objects: vec![pb::ObjectSpec::default()],
+            apply_set: "prod".to_owned(),
+            note: "why".to_owned(),
+            allow_data_loss: true,
+            ..pb::CommitRequest::default().into()
+        };
+        assert_eq!(newer_feature(&plain), None);
+        for request in [
+            pb::ApplyObjectsRequest { prune: true, ..plain.clone() },
+            pb::ApplyObjectsRequest { takeovers: vec![pb::Takeover::default()], ..plain.clone() },
+            api::PlanFile::default().into_request(Vec::new()),
+        ] {
+            assert!(newer_feature(&request).is_some(), "{request:?}");
+        }
+    }
 }

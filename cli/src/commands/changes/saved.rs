@@ -6,7 +6,6 @@ use api::{Client, PlanFile, proto as pb};
 use clap::Args;
 
 use super::request::{Consent, apply};
-use super::validation::validated;
 use crate::commands::cluster_spec::update::ClusterUpdate;
 use crate::commands::{client, request_id};
 use crate::global::{Format, Global};
@@ -93,10 +92,6 @@ pub(super) async fn commit(
     let (name, bytes) = read_file_within(path, MAX_PLAN_FILE)?;
     let plan = PlanFile::read(&name, decode(name.clone(), &bytes)?.as_bytes())?;
     let client = client(global).await?;
-    if plan.has_only_groups() && !consent.allow_data_loss {
-        let groups = Some(commit_groups(&client, plan, consent.note, apply_set).await?);
-        return Ok((client, pb::ObjectsApplied { groups, ..Default::default() }));
-    }
     let mut request = plan.into_request(request_id());
     if !apply_set.is_empty() && apply_set != request.apply_set {
         if request.prune {
@@ -108,7 +103,8 @@ pub(super) async fn commit(
         }
         request.apply_set = apply_set;
     }
-    (request.note, request.allow_data_loss) = (consent.note, consent.allow_data_loss);
+    request.note = consent.note;
+    request.allow_data_loss = consent.allow_data_loss;
     let cluster = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await?;
     if let Some(update) = &cluster {
         // The managers refuse a plan of another revision, so nothing is prepared for it.
@@ -121,24 +117,4 @@ pub(super) async fn commit(
         Box::pin(update.finish(&client)).await;
     }
     Ok((client, applied))
-}
-
-/// Uses the calls with which the managers of earlier releases check a plan too.
-async fn commit_groups(
-    client: &Client,
-    plan: PlanFile,
-    note: String,
-    apply_set: String,
-) -> Result<pb::CommitReply, api::Error> {
-    let PlanFile { cluster, lineage, allow_missing_plugins, plans, .. } = plan;
-    let saved =
-        pb::CommitPlanRequest { request_id: request_id(), cluster, lineage, plans, allow_missing_plugins };
-    let call = async |c: api::Services| {
-        if note.is_empty() && apply_set.is_empty() {
-            return c.groups().commit_plan(saved.clone()).await;
-        }
-        let what = Some(pb::apply_request::What::Plan(saved.clone()));
-        c.groups().apply(pb::ApplyRequest { what, note: note.clone(), apply_set: apply_set.clone() }).await
-    };
-    validated(async || client.call(&call).await).await
 }

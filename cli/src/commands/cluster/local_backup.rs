@@ -56,7 +56,7 @@ fn site_of(assets: &[Asset], cluster: &ClusterId) -> Site {
 fn key_for(cluster: &str, key_id: &str, given: Option<&Key>) -> Result<Key, Failure> {
     match given {
         Some(key) => Ok(key.clone()),
-        None => key::load(&key_path(cluster, key_id)?, false),
+        None => key::load(&key_path(cluster, key_id)?),
     }
 }
 
@@ -162,7 +162,7 @@ impl LocalBackup {
         key_file: Option<&Path>,
         assets: &[Asset],
     ) -> Result<Self, Failure> {
-        let key = key_file.map(|it| key::load(it, false)).transpose()?;
+        let key = key_file.map(key::load).transpose()?;
         // A retired machine keeps its local backups, and the restored cluster's must outrank them.
         let on_machines = async || match file.cluster.backup_storage() {
             Some(_) => Vec::new(),

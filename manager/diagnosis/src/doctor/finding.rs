@@ -30,12 +30,10 @@ pub(super) fn reported(what: &str, remedy: &str) -> Finding {
     if remedy.is_empty() { good(what) } else { bad(what, remedy) }
 }
 
-/// The findings of a check that needs a call. A call that fails has proved nothing, so it is reported too. A manager of an earlier
-/// release lacks the check, which is no fault.
+/// The findings of a check that needs a call. A call that fails has proved nothing, so it is reported too.
 pub(super) fn of_check(subject: &str, result: Result<Vec<Finding>, api::Error>) -> Vec<Finding> {
     match result {
         Ok(findings) => findings,
-        Err(error) if error.code == api::Code::Conflict => Vec::new(),
         Err(error) => {
             vec![warning(format!("cannot check {subject}: {error}"), "run `infrakit doctor` again")]
         }
@@ -75,12 +73,12 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_could_not_run_is_reported_unless_the_manager_lacks_it() {
-        let failed = |code| of_check("the flavors", Err(api::Error::new(code, "no response").cause("reset")));
-        assert_eq!(
-            failed(api::Code::Unavailable),
-            [warning("cannot check the flavors: no response: reset", "run `infrakit doctor` again")]
-        );
-        assert_eq!(failed(api::Code::Conflict), []);
+    fn a_check_that_could_not_run_is_reported() {
+        for code in [api::Code::Unavailable, api::Code::Conflict] {
+            assert_eq!(
+                of_check("the flavors", Err(api::Error::new(code, "no response").cause("reset"))),
+                [warning("cannot check the flavors: no response: reset", "run `infrakit doctor` again")]
+            );
+        }
     }
 }
