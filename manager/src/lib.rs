@@ -50,8 +50,6 @@ pub use spi::{
     Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error as PluginError, HealthCheck,
     Route,
 };
-/// The name in 0.3.0.
-pub use world::InstanceEvent as Told;
 pub use world::{ChangeMethod, InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
 pub use world::{Volume, VolumeQuery, VolumeReport};
 

@@ -2,7 +2,7 @@
 
 pub(crate) mod awake;
 pub mod bounds;
-pub mod fingerprint;
+mod fingerprint;
 pub mod forecast;
 pub mod intent;
 pub mod next;

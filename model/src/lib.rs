@@ -34,18 +34,16 @@ pub use answer::{Answer, Refusal};
 pub use command::{Actor, Change, Command};
 pub use group::intent::{Intent, Outcome, Task};
 pub use group::observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};
-pub use group::plan::{Action, Plan, Wait, plan};
+pub use group::plan::{Plan, Wait, plan};
 pub use group::rollout::Phase;
 pub use group::spec::{Allocation, GroupSpec, Spec, Template, Updating};
 pub use group::{
-    bounds, fingerprint, forecast, intent, next, observed, plan, remediation, report, rollout, spec, status,
-    took, volumes,
+    bounds, forecast, intent, next, observed, plan, remediation, report, rollout, spec, status, took, volumes,
 };
 pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,
     ObjectKey, PluginName, RequestId, Revision, Slot, Term,
 };
-pub use managers::lineage::Lineages;
 pub use managers::{joining, lineage, membership, quorum, retirement};
 pub use part::{Opaque, Part};
 pub use problem::{Problem, Problems};

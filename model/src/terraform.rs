@@ -20,9 +20,6 @@ pub const HEAVIEST_PAST: usize = 4 << 20;
 /// Names have the form of those of secrets.
 pub type StateName = SecretName;
 
-/// The name of [`StoredState`] in 0.3.0.
-pub type Kept = StoredState;
-
 /// The versions and the lock of one Terraform state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoredState {

@@ -6,8 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::access::Secret;
-use crate::access::redaction;
-use crate::part::{Opaque, Part};
+use crate::access::redaction::Redactor;
+use crate::part::Opaque;
 
 /// The prefix of a reference.
 pub const SCHEME: &str = "secret://";
@@ -21,10 +21,6 @@ pub const LARGEST: usize = 64 << 10;
 /// The name of a secret: at most 64 letters, digits and any of `-` `_` `.`; a letter or a digit at both ends.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SecretName(Arc<str>);
-
-/// A reference to a secret that does not exist.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Missing(pub SecretName);
 
 impl SecretName {
     /// Validates a name.
@@ -76,37 +72,6 @@ pub fn named_in(properties: &Opaque) -> BTreeSet<SecretName> {
     references(properties.as_json()).map(|(_, _, name)| name).collect()
 }
 
-/// The part with every reference replaced by its value, and these secrets. It remains for programs of earlier releases; new code
-/// uses [`crate::text::resolve`].
-pub fn filled<'a>(
-    part: &Part,
-    value: impl Fn(&SecretName) -> Option<&'a Secret>,
-) -> Result<(Part, Vec<(SecretName, Secret)>), Missing> {
-    filled_as(part, value, str::to_owned)
-}
-
-/// The same, with each value written by `encode`.
-pub fn filled_as<'a>(
-    part: &Part,
-    value: impl Fn(&SecretName) -> Option<&'a Secret>,
-    encode: fn(&str) -> String,
-) -> Result<(Part, Vec<(SecretName, Secret)>), Missing> {
-    let text = part.properties.as_json();
-    let (mut whole, mut from, mut held) = (String::new(), 0, Vec::new());
-    for (at, to, name) in references(text) {
-        let secret = value(&name).ok_or_else(|| Missing(name.clone()))?;
-        whole.push_str(&text[from..at]);
-        whole.push_str(&escaped(&encode(&String::from_utf8_lossy(secret.expose()))));
-        from = to;
-        held.push((name, secret.clone()));
-    }
-    if held.is_empty() {
-        return Ok((part.clone(), held));
-    }
-    whole.push_str(&text[from..]);
-    Ok((Part { plugin: part.plugin.clone(), properties: Opaque::from_json(whole) }, held))
-}
-
 /// A text as it is written within a JSON string (RFC 8259 §7).
 pub fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
@@ -126,32 +91,15 @@ pub fn redacted(text: &str, held: &[(SecretName, Secret)]) -> String {
     Redactor::of(held.iter().map(|(name, secret)| (name, secret))).redacted(text)
 }
 
-/// The name that [`redaction::Redactor`] had in 0.3.0.
-pub type Redactor<'a> = redaction::Redactor;
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn part(json: &str) -> Part {
-        Part { plugin: "p".into(), properties: Opaque::from_json(json) }
-    }
-
     #[test]
-    fn a_reference_is_replaced_by_its_value_wherever_it_stands_in_a_text() {
-        let password = Secret::new(&b"pa\"ss\\\n\xc3\xa4"[..]);
-        let value = |name: &SecretName| ["db", "a.b-c"].contains(&name.as_str()).then_some(&password);
-        let written = r#"{"env":["PW=secret://db","see secret://a.b-c."],"url":"secret://","n":1.0}"#;
-        let (whole, held) = filled(&part(written), value).expect("both are there");
-        let expected = r#"{"env":["PW=pa\"ss\\\u000aä","see pa\"ss\\\u000aä."],"url":"secret://","n":1.0}"#;
-        assert_eq!(whole.properties.as_json(), expected);
-        assert_eq!(held.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["db", "a.b-c"]);
-        let unknown = filled(&part(r#"["secret://x/y"]"#), value);
-        assert_eq!(unknown, Err(Missing(SecretName::new("x"))));
-        let names: Vec<_> = named_in(&part(written).properties).into_iter().collect();
-        assert_eq!(names, [SecretName::new("a.b-c"), SecretName::new("db")]);
-        // Nothing to replace: byte for byte.
-        assert_eq!(filled(&part("{ }"), value).expect("there is none").0.properties.as_json(), "{ }");
+    fn a_reference_is_found_anywhere_in_a_string() {
+        let json = r#"{"env":["PW=secret://db","see secret://a.b-c.","secret://x/y"],"url":"secret://"}"#;
+        let names = Vec::from_iter(named_in(&Opaque::from_json(json)));
+        assert_eq!(names, ["a.b-c", "db", "x"].map(SecretName::new));
     }
 
     #[test]

@@ -20,7 +20,7 @@ impl Template {
 }
 
 /// 32 characters of `[a-z2-7]` for an instance block and a flavor block.
-pub fn of(instance: &Part, flavor: &Part) -> String {
+fn of(instance: &Part, flavor: &Part) -> String {
     let mut sha = Sha1::new();
     for part in [instance, flavor] {
         let properties = serde_json::from_str(part.properties.as_json()).unwrap_or(Value::Null);

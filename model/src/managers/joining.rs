@@ -7,8 +7,6 @@
 //! A member of such a group is healthy only while its manager responds. Before the member is destroyed, the
 //! plan asks for its manager to leave the cluster (`Plan::retire`). The leader's machine is replaced last.
 
-use std::borrow::Cow;
-
 use crate::group::spec::Template;
 use crate::part::Part;
 
@@ -44,11 +42,6 @@ impl Joining {
     /// The text with these values in place of `stand_ins`. No value has a character that means anything in JSON or in a shell.
     pub fn insert_for(&self, stand_ins: &Self, text: &str) -> String {
         text.replace(&stand_ins.token, &self.token).replace(&stand_ins.managers, &self.managers)
-    }
-
-    /// The same for the placeholders as written, even where they are data. It remains for programs of earlier releases.
-    pub fn fill<'a>(&self, text: &'a str) -> Cow<'a, str> {
-        if is_in(text) { Cow::Owned(self.insert_for(&Self::written(), text)) } else { Cow::Borrowed(text) }
     }
 }
 
@@ -89,8 +82,9 @@ mod tests {
     fn only_what_stands_for_something_is_filled_in() {
         let joining = Joining { token: "IKTKN-1-a-b".into(), managers: "a:7700,b:7700".into() };
         let script = "infrakit manager start --join infrakit://managers --token infrakit://join-token";
-        assert_eq!(joining.fill(script), "infrakit manager start --join a:7700,b:7700 --token IKTKN-1-a-b");
-        assert!(matches!(joining.fill("infrakit://"), Cow::Borrowed("infrakit://")));
+        let insert = |text| joining.insert_for(&Joining::written(), text);
+        assert_eq!(insert(script), "infrakit manager start --join a:7700,b:7700 --token IKTKN-1-a-b");
+        assert_eq!(insert("infrakit://"), "infrakit://");
         assert_eq!((unknown_in(script), unknown_in("infrakit://: see `infrakit://managers`.")), (None, None));
         assert_eq!(unknown_in("--join infrakit://managers,infrakit://manager:1"), Some("infrakit://manager"));
     }

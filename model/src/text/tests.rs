@@ -10,6 +10,14 @@ fn only_strings_with_placeholders_are_rewritten() {
 }
 
 #[test]
+fn a_secret_is_escaped_for_its_json_string() {
+    let password = "pa\"ss\\\nä";
+    let value = bounded(|_| Ok(Some(password.into())));
+    let resolved = resolve(r#""PW=secret://db.""#, Origin::Author, Form::Plain, value).unwrap();
+    assert_eq!(serde_json::from_str::<String>(&resolved).unwrap(), format!("PW={password}."));
+}
+
+#[test]
 fn a_short_text_cannot_insert_without_limit() {
     let (json, value) = (format!("\"{}\"", "secret://a ".repeat(17)), Value::from("x".repeat(64 << 10)));
     assert_eq!(

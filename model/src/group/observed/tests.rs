@@ -1,10 +1,11 @@
 use super::*;
 use crate::chance::seeded;
 use crate::ids::{Generation, InstanceId, InstanceRef, Revision, Slot};
+use crate::managers::lineage::Lineages;
 use crate::plugin::Guarantees;
 use crate::state::{Incarnation, Member, Occupied, Roster, Verdict};
 use crate::tags::Tags;
-use crate::{ClusterId, Lineages, tags};
+use crate::{ClusterId, tags};
 
 fn view_of_web(listing: &Listing, cluster: &ClusterId, lineages: &Lineages) -> View {
     View::of(
