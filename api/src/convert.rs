@@ -195,6 +195,7 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
         addresses: Vec::new(),
         zone: String::new(),
         host_key: None,
+        boot_step: None,
     };
     let next = Next { group: &status.id, plugin: &template.instance.plugin, waits: &status.waits };
     pb::Group {

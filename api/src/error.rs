@@ -34,11 +34,35 @@ pub enum Code {
     Internal,
 }
 
+/// A case that a caller must tell apart from others with the same [`Code`]. Managers report it since 0.6.0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    /// The call needs a role, and the caller has presented no credentials.
+    NoCredentials,
+    /// The leader does not accept a machine's boot token, so a retry is pointless.
+    BootTokenRefused,
+}
+
+impl Reason {
+    fn as_str(self) -> &'static str {
+        match self {
+            Reason::NoCredentials => "NoCredentials",
+            Reason::BootTokenRefused => "BootTokenRefused",
+        }
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        [Reason::NoCredentials, Reason::BootTokenRefused].into_iter().find(|reason| reason.as_str() == name)
+    }
+}
+
 /// An error of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
     /// What kind of error it is.
     pub code: Code,
+    /// The particular case, if callers need to know it.
+    pub reason: Option<Reason>,
     /// What failed, in one sentence.
     pub what: String,
     /// Why; may be empty.
@@ -100,7 +124,20 @@ impl Code {
 impl Error {
     /// An error without cause and remedy.
     pub fn new(code: Code, what: impl Into<String>) -> Self {
-        Self { code, what: what.into(), cause: String::new(), remedy: String::new(), objections: Vec::new() }
+        Self {
+            code,
+            reason: None,
+            what: what.into(),
+            cause: String::new(),
+            remedy: String::new(),
+            objections: Vec::new(),
+        }
+    }
+
+    /// With this reason.
+    #[must_use]
+    pub fn reason(self, reason: Reason) -> Self {
+        Self { reason: Some(reason), ..self }
     }
 
     /// With this cause.
@@ -133,6 +170,7 @@ impl From<Error> for Status {
         let message = error.to_string();
         let failure = Failure {
             code: error.code.number(),
+            reason: error.reason.map(Reason::as_str).unwrap_or_default().to_owned(),
             what: error.what,
             cause: error.cause,
             remedy: error.remedy,
@@ -151,6 +189,7 @@ impl From<Status> for Error {
         {
             return Self {
                 code,
+                reason: Reason::parse(&failure.reason),
                 what: failure.what,
                 cause: failure.cause,
                 remedy: failure.remedy,
@@ -302,6 +341,9 @@ mod tests {
     fn a_failure_comes_through_grpc_as_it_was() {
         let error = Error::new(Code::PluginRefused, "plugin `x` refused").cause("ü").remedy("fix it");
         assert_eq!(Error::from(Status::from(error.clone())), error);
+        for reason in [Reason::NoCredentials, Reason::BootTokenRefused] {
+            assert_eq!(Error::from(Status::from(error.clone().reason(reason))).reason, Some(reason));
+        }
         for broken in
             [Status::unavailable("gone"), Status::unknown("transport error"), Status::internal("h2")]
         {

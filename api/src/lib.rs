@@ -66,7 +66,7 @@ pub use credentials::{
     BadCertificate, CertificateRequest, Credentials, PemFiles, Subject, certificates_pem, issued, key_digest,
     named, read_request,
 };
-pub use error::{Code, Error, LOG_IN, goes_on_elsewhere, is_unauthenticated};
+pub use error::{Code, Error, LOG_IN, Reason, goes_on_elsewhere, is_unauthenticated};
 pub use join_token::{FIRST, Fingerprint, JoinToken, TokenFrom, token_id};
 pub use objects::{object_document, object_spec, object_spec_from, object_spec_with, takeovers};
 pub use plan_file::PlanFile;

@@ -116,3 +116,13 @@ pub fn check(
     }
     Ok((ObjectSpec { key, document: Opaque::from_json(text), relations }, bounded(warnings)))
 }
+
+/// The paths of the unknown fields that [`check`] warns about and ignores.
+pub fn ignored_fields(key: &ObjectKey, properties: &Value, options: &Value) -> Vec<String> {
+    let document = serde_json::json!({"properties": properties, "options": options});
+    let notes = field::Notes::with_limit();
+    if let Some(kind) = KINDS.iter().find(|it| it.name == key.kind.as_str()) {
+        (kind.check)(&Field::root(&document, &notes));
+    }
+    notes.into_ignored_paths()
+}

@@ -116,6 +116,8 @@ pub struct Observed {
     pub held: BTreeMap<InstanceRef, crate::ObjectKey>,
     /// Why the plugins do not accept the spec; empty when they do, or were not asked.
     pub unaccepted: String,
+    /// Whether a plugin has rejected the spec. A plugin that is unavailable has not.
+    pub is_rejected: bool,
     /// Why the flavor's latest report of volumes has failed. Empty if it has succeeded.
     pub volume_trouble: String,
     /// The object whose resource the spec needs before its plugins can validate it.

@@ -18,6 +18,8 @@ const MAX_INHERITED_BYTES: usize = 512 << 10;
 pub(super) struct Notes {
     problems: RefCell<Vec<Problem>>,
     warnings: RefCell<Vec<Problem>>,
+    /// The paths of the unknown fields that are ignored.
+    ignored: RefCell<Vec<String>>,
     /// How many bytes of defaults the entries may still inherit. A stored spec is read without a limit.
     inheritable: Cell<Option<usize>>,
 }
@@ -31,6 +33,10 @@ impl Notes {
     /// The problems and the warnings.
     pub(super) fn into_lists(self) -> (Vec<Problem>, Vec<Problem>) {
         (self.problems.into_inner(), self.warnings.into_inner())
+    }
+
+    pub(super) fn into_ignored_paths(self) -> Vec<String> {
+        self.ignored.into_inner()
     }
 }
 
@@ -61,6 +67,14 @@ impl<'a> Field<'a> {
 
     pub(super) fn warn(&self, what: impl Into<String>, remedy: impl Into<String>) {
         self.note(&self.notes.warnings, what.into(), remedy.into());
+    }
+
+    fn ignore(&self, key: &str) {
+        self.warn(format!("the unknown field `{key}` is ignored"), "remove it");
+        let mut ignored = self.notes.ignored.borrow_mut();
+        if ignored.len() <= MAX_PROBLEMS {
+            ignored.push(self.path.clone());
+        }
     }
 
     fn child(&self, key: &str, value: &'a Value) -> Self {
@@ -124,7 +138,7 @@ impl<'a> Field<'a> {
                     Some(meant) => {
                         field.wrong(format!("unknown field `{key}`"), format!("did you mean `{meant}`?"))
                     }
-                    None => field.warn(format!("the unknown field `{key}` is ignored"), "remove it"),
+                    None => field.ignore(key),
                 },
             }
         }

@@ -5,9 +5,13 @@ use std::fmt;
 use model::Problem;
 
 /// What the message of an error contains when the work continues in the plugin, and a repeated call will join it.
+///
+/// These words are part of the plugin protocol, and cannot be changed. Callers use [`Error::is_still_running`].
 pub const STILL_RUNNING: &str = "is still running";
 
 /// What the message of a drain's [`Class::Conflict`] contains when the cause is the member's own work, not the state of other members.
+///
+/// These words are part of the plugin protocol, and cannot be changed. Callers use [`Error::is_held_by_workloads`].
 pub const HELD_BY_WORKLOADS: &str = "held by its workloads";
 
 /// The error of a plugin call.
@@ -88,6 +92,16 @@ impl Error {
         format!("{plugin}: {}", rest.unwrap_or(&self.message))
     }
 
+    /// Whether the work continues in the plugin, so that a repeated call will join it.
+    pub fn is_still_running(&self) -> bool {
+        self.message.contains(STILL_RUNNING)
+    }
+
+    /// Whether a drain waits for the member's own work, and not for other members.
+    pub fn is_held_by_workloads(&self) -> bool {
+        self.message.contains(HELD_BY_WORKLOADS)
+    }
+
     /// [`Class::InvalidSpec`].
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(Class::InvalidSpec, message)
@@ -148,5 +162,19 @@ impl Class {
         ]
         .into_iter()
         .find(|class| class.as_str() == text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plugins in other languages, and managers of earlier releases, have their own copy of these words.
+    #[test]
+    fn the_markers_of_the_plugin_protocol_are_recognized_in_any_message() {
+        assert!(Error::unsure("a task is still running, for 5s").of("combo", "").is_still_running());
+        assert!(Error::new(Class::Conflict, "held by its workloads: a pod").is_held_by_workloads());
+        let other = Error::unsure("no reply");
+        assert!(!other.is_still_running() && !other.is_held_by_workloads());
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Link {
     /// Who has to act: Managers or Operator.
     pub(super) acts: String,
     pub(super) next: String,
+    /// It waits for a machine that is in a boot step, or has failed one.
+    pub(super) in_boot_step: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +75,7 @@ impl Link {
             until: None,
             acts: String::new(),
             next: String::new(),
+            in_boot_step: false,
         }
     }
 
@@ -96,6 +99,7 @@ impl Link {
             until_ms: self.until,
             acts: self.acts,
             next: self.next,
+            in_boot_step: self.in_boot_step,
         }
     }
 
@@ -244,7 +248,11 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
         }
     }
     let shown = kinds.iter().take(MOST_WAITS);
-    links.extend(shown.map(|(wait, times)| Link { times: *times, ..Link::of_wait(wait).since(since(wait)) }));
+    links.extend(shown.map(|(wait, times)| Link {
+        times: *times,
+        in_boot_step: is_in_boot_step(wait, group),
+        ..Link::of_wait(wait).since(since(wait))
+    }));
     let more = kinds.len().saturating_sub(MOST_WAITS) + group.more_waits as usize;
     if more > 0 {
         let what = format!("{more} more not shown; see `infrakit describe {}`", group.id);
@@ -254,6 +262,14 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
         links.extend(group.conditions.iter().filter(|it| it.r#type == "Converged").map(condition));
     }
     links
+}
+
+/// Whether a wait is about the health of a machine that is in a boot step, or has failed one.
+fn is_in_boot_step(wait: &pb::Wait, group: &pb::Group) -> bool {
+    const HEALTH_WAITS: [&str; 4] =
+        ["NotHealthyYet", "BootDeadlineExceeded", "Unhealthy", "UnhealthyNotReplaced"];
+    HEALTH_WAITS.contains(&wait.reason.as_str())
+        && group.slots.iter().any(|slot| slot.slot == wait.subject && slot.boot_step.is_some())
 }
 
 fn condition(it: &pb::Condition) -> Link {
