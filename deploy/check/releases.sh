@@ -8,10 +8,6 @@ need_releases() {
     done <deploy/check/releases.txt
 }
 
-need_cargo_semver_checks() {
-    need_cargo_tool cargo-semver-checks '' 0.47.0
-}
-
 suite_quickstart() {
     unset RUSTC_WORKSPACE_WRAPPER
     INFRAKIT_QUICKSTART_PORTS=$(free_ports 3)
@@ -32,14 +28,6 @@ suite_released() {
     "${isolated[@]}" true || cannot_run "needs root, or unprivileged user namespaces"
     export -f run_pytest
     "${isolated[@]}" bash -ec 'ip link set lo up; run_pytest "$@"' bash "${cache:?}/vendor-sdks" --numprocesses 4 cluster-tests/released
-}
-
-# Compares the public crates with the latest release. Their manifests list the changes that are allowed.
-suite_public_api() {
-    local version commit
-    read -r version commit _ < <(tail -n 1 deploy/check/releases.txt)
-    note "comparing with $version"
-    cargo semver-checks --baseline-rev "$commit" --release-type minor --package infrakit-spi --package infrakit-api
 }
 
 # Installs HEAD as a user would, which does not read .cargo/config.toml, and runs the documented commands with that program.

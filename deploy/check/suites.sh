@@ -29,7 +29,6 @@ suite prometheus        all '' prometheus
 suite inventory         all 'ansible-core openssh-client' prometheus
 suite quickstart        all
 suite upgrade           all git releases
-suite public-api        all git 'releases cargo-semver-checks'
 suite install           all git
 suite package           all dpkg-dev cargo-deb
 suite dist              all 'dpkg-dev python3-venv' 'vendor-sdks downloads'

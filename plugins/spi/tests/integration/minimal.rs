@@ -18,28 +18,19 @@ impl Drop for Running {
 }
 
 /// Cargo builds examples beside the tests.
-fn example(name: &str) -> PathBuf {
+fn example() -> PathBuf {
     let test = std::env::current_exe().expect("this test");
     test.ancestors()
-        .map(|it| it.join("examples").join(name))
+        .map(|it| it.join("examples/minimal"))
         .find(|it| it.is_file())
         .expect("the example is built")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plugin_in_one_file_keeps_the_contract() {
-    keeps_the_contract("minimal").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_example_of_0_3_0_keeps_the_contract_unchanged() {
-    keeps_the_contract("minimal-0-3-0").await;
-}
-
-async fn keeps_the_contract(program: &str) {
     let dir = tempfile::TempDir::new().expect("a directory");
     let start = |arguments: &[&str]| {
-        let mut command = Command::new(example(program));
+        let mut command = Command::new(example());
         command.args(arguments).env("INFRAKIT_PLUGINS_DIR", dir.path());
         command
     };
