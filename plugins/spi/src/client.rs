@@ -1,25 +1,23 @@
-//! The client of a plugin in another process. It accepts what the client of Docker's InfraKit accepts,
-//! classifies unknown outcomes, and speaks the generation of the protocol that the plugin does.
+//! The client of a plugin in another process. It accepts what the client of Docker's InfraKit accepts, and
+//! classifies unknown outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http_body_util::Full;
-use hyper::{Request, Uri};
+use hyper::header::CONTENT_TYPE;
+use hyper::{Request, StatusCode, Uri};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
-use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
 use crate::context::Context;
 use crate::error::{Class, Error};
-use crate::generation::Generation;
 use crate::reply::Fault;
-use crate::transport::{Endpoint, Failure, Socket, Transport};
-use crate::wire::{Answer, Form};
-use crate::{bounds, reply};
+use crate::transport::{Endpoint, Failure, Transport};
+use crate::{bounds, fence, reply};
 
 /// A client of one plugin process.
 #[derive(Clone)]
@@ -28,7 +26,6 @@ pub struct Client {
     name: Arc<str>,
     pub(crate) transport: Transport,
     pub(crate) deadline: Duration,
-    older: Arc<Mutex<Option<Older>>>,
     /// How many listed instances had no usable id the last time, by subtype: a warning is not repeated while
     /// that is the same.
     without_id: Arc<Mutex<BTreeMap<String, usize>>>,
@@ -36,38 +33,18 @@ pub struct Client {
     pub(crate) context: Option<Arc<Context>>,
 }
 
-/// An older generation that a plugin was found to speak, which holds for its socket and no later one.
-#[derive(Clone, Copy)]
-struct Older {
-    generation: Generation,
-    form: Form,
-    socket: Option<Socket>,
+#[derive(Serialize)]
+struct Outgoing<'a, P: Serialize> {
+    jsonrpc: &'static str,
+    method: &'a str,
+    params: &'a P,
+    id: u64,
 }
 
 impl Client {
     pub(crate) fn new(name: &str, endpoint: Endpoint, deadline: Duration) -> Self {
-        let (name, transport) = (name.into(), Transport::new(endpoint));
-        let (older, without_id) = Default::default();
-        Self { name, transport, deadline, older, without_id, context: None }
-    }
-
-    /// The older generation that the plugin speaks, as far as is known.
-    pub(crate) fn older(&self) -> Option<(Generation, Form)> {
-        let mut older = self.older.lock().expect("nobody panics while reading it");
-        // Under the same name there may be another program by now.
-        older.take_if(|it| it.socket != self.transport.socket());
-        older.map(|it| (it.generation, it.form))
-    }
-
-    /// Remembers the older generation that the plugin speaks, or that it speaks the current one.
-    pub(crate) fn remember(&self, older: Option<(Generation, Form)>) {
-        let socket = older.and_then(|_| self.transport.socket());
-        let older = older.map(|(generation, form)| Older { generation, form, socket });
-        *self.older.lock().expect("nobody panics while reading it") = older;
-    }
-
-    fn form(&self) -> Form {
-        self.older().map_or(Form::Current, |(_, form)| form)
+        let transport = Transport::new(endpoint);
+        Self { name: name.into(), transport, deadline, without_id: Arc::default(), context: None }
     }
 
     /// Logs that instances of a listing are skipped, with the name of the plugin.
@@ -82,21 +59,6 @@ impl Client {
         *before = whys.len();
     }
 
-    /// Calls a method in a form that the plugin may not understand.
-    pub(crate) async fn ask<P: Serialize>(
-        &self,
-        form: Form,
-        method: &str,
-        params: &P,
-        call: &Call,
-    ) -> Result<Answer, Failure> {
-        let answer = form.ask(&self.transport, method, params, call, self.deadline).await;
-        if let Err(Failure::NotConnected(_)) = answer {
-            self.remember(None);
-        }
-        answer
-    }
-
     /// The whole name of an object, as people write it.
     fn reference(&self, subtype: &str) -> String {
         if subtype.is_empty() { self.name.to_string() } else { format!("{}/{subtype}", self.name) }
@@ -107,7 +69,7 @@ impl Client {
     pub async fn info(&self, what: &str) -> Result<String, Error> {
         let request = Request::get(self.beside(&format!("info/{what}.json"))?).body(Full::default());
         let request = request.map_err(Error::internal)?;
-        let answer = self.transport.exchange(request, self.deadline).await.map_err(Fault::from);
+        let answer = self.exchange(request).await.map_err(Fault::from);
         let (_, answer) = answer.map_err(|fault| fault.into_error(Class::Internal))?;
         Ok(String::from_utf8_lossy(&answer).into_owned())
     }
@@ -130,32 +92,40 @@ impl Client {
         params: &P,
         call: &Call,
     ) -> Result<R, Fault> {
-        let params = serde_json::value::to_raw_value(params).map_err(crate::wire::not_written)?;
-        reply::read(&self.exchange(method, &params, call).await?.body)
+        let (_, body) = self.exchange(self.request(method, params, call)?).await?;
+        reply::read(&body)
     }
 
-    /// Separate from `call`, so that it is compiled once and not for each method.
-    async fn exchange(&self, method: &str, params: &RawValue, call: &Call) -> Result<Answer, Failure> {
-        let until = Instant::now() + self.deadline;
-        let (form, socket) = (self.form(), self.transport.socket());
-        let mut answer = self.ask(form, method, &params, call).await;
-        let is_foreign = match &answer {
-            Ok(answer) => answer.is_foreign,
-            Err(Failure::Unanswered(_)) => true,
-            Err(Failure::NotConnected(_) | Failure::Broken(_)) => false,
-        };
-        // If that program turns out to speak another language, it has not understood the call, and has done nothing.
-        if is_foreign
-            && let Ok(Ok(_)) = timeout_at(until, self.hello()).await
-            && !self.form().is_like(form)
-            && self.transport.socket() == socket
-        {
-            let again = timeout_at(until, self.ask(self.form(), method, &params, call)).await;
-            let late = || Failure::Broken(format!("no reply within {:?}", self.deadline));
-            answer = again.unwrap_or_else(|_| Err(late()));
-        }
-        answer
+    /// Sends a request, and returns the status and body of the reply.
+    pub(crate) async fn exchange(
+        &self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<(StatusCode, Bytes), Failure> {
+        self.transport.exchange(request, self.deadline).await
     }
+
+    /// The HTTP request that calls a method.
+    pub(crate) fn request<P: Serialize>(
+        &self,
+        method: &str,
+        params: &P,
+        call: &Call,
+    ) -> Result<Request<Full<Bytes>>, Failure> {
+        // The protocol promises a random ID of up to 63 bits.
+        let id = rand::random::<u64>() >> 1;
+        let body =
+            serde_json::to_vec(&Outgoing { jsonrpc: "2.0", method, params, id }).map_err(not_serialized)?;
+        let mut request = Request::post(self.transport.target().clone())
+            .header(CONTENT_TYPE, "application/json")
+            .body(Full::from(body))
+            .map_err(not_serialized)?;
+        fence::write(call, request.headers_mut());
+        Ok(request)
+    }
+}
+
+fn not_serialized(error: impl std::fmt::Display) -> Failure {
+    Failure::Broken(format!("cannot serialize the request: {error}"))
 }
 
 /// An object inside a plugin process.

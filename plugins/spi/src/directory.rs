@@ -100,8 +100,7 @@ impl Directory {
         Some(Found { name, address, endpoint, deadline: self.deadline })
     }
 
-    /// The entry of the plugin `name`, or that of `name.sock`, as plugins of October 2016 call their sockets. It may be a stale
-    /// socket, which shows at the first call.
+    /// The entry of the plugin `name`, or that of `name.sock`. It may be a stale socket, which shows at the first call.
     pub fn find(&self, name: &PluginName) -> Result<Found, Error> {
         let all = self.list().map_err(|error| {
             Error::new(Class::Unavailable, format!("{} cannot be read: {error}", self.path.display()))

@@ -2,7 +2,7 @@
 //!
 //! The protocol is that of Docker's InfraKit (`Instance/0.6.1`, `Flavor/0.1.1`, `Event/0.1.1`, `Handshake.Hello`): JSON-RPC
 //! 2.0 over HTTP, on a unix socket whose name is the name of the plugin. [`interface`] has a file for each interface. Plugins
-//! that speak an older [`Generation`] of it are called in the same way.
+//! that speak the [`Generation`] of its v0.5 are called in the same way.
 //!
 //! # Writing a plugin
 //!
@@ -104,7 +104,6 @@ pub mod extensions;
 mod fence;
 mod file;
 mod finding;
-mod generation;
 pub mod http;
 pub mod interface;
 mod journal;
@@ -127,7 +126,6 @@ pub mod ssh_keys;
 mod transport;
 mod turns;
 pub mod volumes;
-mod wire;
 pub mod workloads;
 
 pub use backoff::Backoff;
@@ -139,13 +137,12 @@ pub use directory::{Directory, Found};
 pub use error::{Class, Error, HELD_BY_WORKLOADS, STILL_RUNNING};
 pub use file::{AtomicFile, read_limited, read_text, replace_file, write_atomically};
 pub use finding::Finding;
-pub use generation::Generation;
 pub use interface::balancer::{Backend, BackendState, BalancerFeatures, BalancerState, Balancers, from_l4};
 pub use interface::controller::{Controller, Enforced};
 pub use interface::event::{Event, Events};
 pub use interface::flavor::{Flavors, Index, Source, Verdict};
 pub use interface::group::{Groups, Members};
-pub use interface::handshake::Hello;
+pub use interface::handshake::{Generation, Hello};
 pub use interface::instance::{
     Attachment, Creation, Follower, InstanceSpec, Instances, Location, LogChunk, PartialListing, Placement,
     description_to_json, descriptions_from_json, instance_spec_from_json, instance_spec_to_json,

@@ -9,7 +9,7 @@ use crate::rpc::{Request, Result};
 pub(crate) struct Interface {
     /// Its name and version, as Hello has them, such as `Instance/0.6.1`.
     pub(crate) id: &'static str,
-    /// Its versions of before `Handshake.Hello` whose messages it reads and writes too.
+    /// Its versions in the v0.5 protocol, whose messages it also reads and writes.
     pub(crate) older: &'static [&'static str],
     pub(crate) methods: &'static [Method],
 }

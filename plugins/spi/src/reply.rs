@@ -53,7 +53,7 @@ impl From<Failure> for Fault {
 }
 
 impl Fault {
-    /// Whether the plugin says that it has no such method, as the servers of all generations do.
+    /// Whether the plugin says that it has no such method, in the words of Docker's InfraKit.
     pub(crate) fn is_unknown_method(&self) -> bool {
         matches!(self, Fault::Said { message, .. } if message.starts_with("rpc: can't find "))
     }

@@ -122,7 +122,7 @@ async fn answer(
     until: watch::Receiver<()>,
 ) -> Response<Body> {
     match request.uri().path() {
-        "/" | rpc::FIRST_PATH => call(&plugin, request).await,
+        "/" => call(&plugin, request).await,
         "//" => {
             let mut moved = text(StatusCode::MOVED_PERMANENTLY, "");
             moved.headers_mut().insert(LOCATION, HeaderValue::from_static("/"));
@@ -151,20 +151,11 @@ async fn call(plugin: &Plugin, request: Request<Incoming>) -> Response<Body> {
         }
     }
     let call = fence::read(request.headers());
-    let is_first = request.uri().path() == rpc::FIRST_PATH;
     let body = match arrival::whole(request.into_body()).await {
         Ok(body) => body,
         Err(refused) => return refused.response().map(BodyExt::boxed_unsync),
     };
-    if !is_first {
-        return json(rpc::answer(plugin, &body, &call).await.unwrap_or_default());
-    }
-    let (reply, is_error) = rpc::answer_first(plugin, &body, &call).await;
-    let mut reply = json(reply);
-    if is_error {
-        *reply.status_mut() = StatusCode::BAD_REQUEST;
-    }
-    reply
+    json(rpc::answer(plugin, &body, &call).await.unwrap_or_default())
 }
 
 /// A stream of the events that the topic covers; without events, it stays open until the server is stopped.

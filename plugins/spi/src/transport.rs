@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,7 +14,7 @@ use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 
@@ -50,18 +49,9 @@ pub(crate) enum Failure {
     Broken(String),
 }
 
-/// What tells the socket of one plugin process from that of the next under the same name: an inode may be used again at
-/// once, but not at the same time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Socket {
-    inode: u64,
-    since: (i64, i64),
-}
-
 #[derive(Clone)]
 pub(crate) struct Transport {
     http: Client<Dial, Full<Bytes>>,
-    dial: Dial,
     target: Uri,
 }
 
@@ -72,19 +62,11 @@ impl Transport {
             Endpoint::Unix(_) => Uri::from_static("http://h/"),
             Endpoint::Http(uri) => uri.clone(),
         };
-        let dial = Dial { endpoint };
         let http = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(IDLE)
             .pool_idle_timeout(Duration::from_secs(10))
-            .build(dial.clone());
-        Self { http, dial, target }
-    }
-
-    /// The socket as it is now; none if there is none, or if the address is one of TCP.
-    pub(crate) fn socket(&self) -> Option<Socket> {
-        let Endpoint::Unix(path) = &self.dial.endpoint else { return None };
-        let found = std::fs::symlink_metadata(path).ok()?;
-        Some(Socket { inode: found.ino(), since: (found.ctime(), found.ctime_nsec()) })
+            .build(Dial { endpoint });
+        Self { http, target }
     }
 
     pub(crate) fn target(&self) -> &Uri {
@@ -112,7 +94,7 @@ impl Transport {
         deadline: Duration,
         mut each: impl FnMut(&[u8]) -> Result<(), String>,
     ) -> Result<StatusCode, Failure> {
-        within(deadline, async {
+        let exchange = async {
             // The other half of the deadline is left for the reply.
             let (head, mut body) = self.send(request, deadline / 2).await?.into_parts();
             let too_long =
@@ -123,33 +105,10 @@ impl Transport {
                 left = left.checked_sub(piece.len()).ok_or_else(too_long)?;
                 each(&piece).map_err(Failure::Broken)?;
             }
-            Ok(head.status)
-        })
-        .await
-    }
-
-    /// One line to the plugin and one from it without HTTP, over a connection of their own.
-    pub(crate) async fn line(&self, mut line: Vec<u8>, deadline: Duration) -> Result<Bytes, Failure> {
-        line.push(b'\n');
-        within(deadline, async {
-            let connect = || tower_service::Service::call(&mut self.dial.clone(), self.target.clone());
-            let until = Instant::now() + deadline / 2;
-            let mut stream = connect().await;
-            while stream.as_ref().is_err_and(|error| should_reconnect(error, until)) {
-                tokio::time::sleep(BACKLOG_RETRY_INTERVAL).await;
-                stream = connect().await;
-            }
-            let mut stream = stream.map_err(|error| Failure::NotConnected(error.to_string()))?.into_inner();
-            stream.write_all(&line).await.map_err(|error| Failure::Unanswered(error.to_string()))?;
-            let mut reply = Vec::new();
-            let mut replies = BufReader::new(stream).take(LARGEST_ANSWER as u64);
-            replies.read_until(b'\n', &mut reply).await.map_err(|error| incomplete(&error))?;
-            if reply.is_empty() {
-                return Err(Failure::Unanswered("the connection was closed without a reply".into()));
-            }
-            Ok(reply.into())
-        })
-        .await
+            Ok::<_, Failure>(head.status)
+        };
+        let late = |_| Err(Failure::Broken(format!("no reply within {deadline:?}")));
+        tokio::time::timeout(deadline, exchange).await.unwrap_or_else(late)
     }
 
     /// One request with a streaming reply.
@@ -190,14 +149,6 @@ fn explain_full_backlog(error: std::io::Error) -> std::io::Error {
         return error;
     }
     std::io::Error::new(error.kind(), "the plugin's listen backlog is full; it is overloaded or stuck")
-}
-
-async fn within<T>(
-    deadline: Duration,
-    exchange: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let late = |_| Err(Failure::Broken(format!("no reply within {deadline:?}")));
-    tokio::time::timeout(deadline, exchange).await.unwrap_or_else(late)
 }
 
 fn incomplete(error: &(dyn std::error::Error + 'static)) -> Failure {
@@ -296,6 +247,8 @@ impl AsyncWrite for Stream {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
 
     #[tokio::test]

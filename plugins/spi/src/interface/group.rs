@@ -209,11 +209,6 @@ impl Client {
     }
 }
 
-/// Whether the plugin lacks a method, which had another name in October 2016.
-fn is_older(error: &Error) -> bool {
-    error.message.starts_with("rpc: can't find method")
-}
-
 #[async_trait]
 impl Groups for Remote {
     /// Only the handshake says which there are.
@@ -224,11 +219,7 @@ impl Groups for Remote {
     async fn commit(&self, id: &GroupId, properties: &Opaque, pretend: bool) -> Result<String, Error> {
         let spec = Spec { id: id.to_string(), properties: any(properties) };
         let params = CommitGroup { name: self.reference(), spec, pretend };
-        let reply: Committed = match self.ask("Group.CommitGroup", &params).await {
-            // That cannot pretend.
-            Err(error) if is_older(&error) && !pretend => self.ask("Group.WatchGroup", &params).await?,
-            reply => reply?,
-        };
+        let reply: Committed = self.ask("Group.CommitGroup", &params).await?;
         Ok(bounds::shorten(reply.details))
     }
 
@@ -237,10 +228,7 @@ impl Groups for Remote {
     }
 
     async fn describe(&self, id: &GroupId) -> Result<Members, Error> {
-        let reply: ReadDescribed = match self.ask("Group.DescribeGroup", &self.about_group(id)).await {
-            Err(error) if is_older(&error) => self.ask("Group.InspectGroup", &self.about_group(id)).await?,
-            reply => reply?,
-        };
+        let reply: ReadDescribed = self.ask("Group.DescribeGroup", &self.about_group(id)).await?;
         Ok(reply.description.into())
     }
 

@@ -1,41 +1,62 @@
-//! `Handshake.Hello`: which interfaces a plugin serves, and with which objects.
-
-mod older;
+//! `Handshake.Hello`: which interfaces a plugin serves, and with which objects. Plugins and clients of v0.5 of Docker's
+//! InfraKit use `Handshake.Types` and `Handshake.Implements` instead, and the same messages otherwise.
 
 use std::collections::BTreeMap;
 
+use hyper::StatusCode;
 use model::Millis;
 use model::plugin::PluginClass;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::event;
+use super::{event, flavor, instance};
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::{Class, Error};
-use crate::generation::Generation;
 use crate::powers::{self, FENCE};
-use crate::reply::Fault;
+use crate::reply::{self, Fault};
 use crate::rpc;
+use crate::transport::Failure;
 
-pub(crate) use older::{answer_implements, answer_types};
+/// The cause that a failed handshake names when the plugin behaves like those from before v0.5.
+const TOO_OLD: &str =
+    "plugins built for Docker's InfraKit before v0.5 are not supported; upgrade or replace such a plugin";
+
+/// The version of the protocol that a plugin speaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Generation {
+    /// Docker's InfraKit from v0.5 until November 2017: `Handshake.Types`, and no extensions.
+    V0_5,
+    /// Docker's InfraKit from 27 November 2017, and this project: `Handshake.Hello`.
+    #[default]
+    Hello,
+}
+
+impl Generation {
+    /// Its name in the `PROTOCOL` column of `infrakit plugin ls`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Generation::V0_5 => "v0.5",
+            Generation::Hello => "current",
+        }
+    }
+}
 
 /// The handshake of a plugin: its interfaces and objects.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hello {
-    /// Object names by interface, such as `Instance/0.6.1` to `compute`, `disk`. The interfaces of instances and flavors have
-    /// these names whatever their version is: the client translates.
+    /// Object names by interface, such as `Instance/0.6.1` to `compute`, `disk`. The instance and flavor interfaces of a v0.5
+    /// plugin are listed under their current versions.
     pub interfaces: BTreeMap<String, Vec<String>>,
     /// The generation of the protocol that the plugin speaks.
     pub generation: Generation,
 }
 
 impl Hello {
-    /// Whether the object `subtype` (empty for the base object) serves this interface. Plugins of a generation that cannot
-    /// list their types count as having any, and refuse calls to those that they lack.
+    /// Whether the object `subtype` (empty for the base object) serves this interface.
     pub fn serves(&self, interface: &str, subtype: &str) -> bool {
         let wanted = if subtype.is_empty() { "." } else { subtype };
-        let is_wanted = |name: &String| name == wanted || self.generation.hides_types();
-        self.interfaces.get(interface).is_some_and(|objects| objects.iter().any(is_wanted))
+        self.interfaces.get(interface).is_some_and(|objects| objects.iter().any(|name| name == wanted))
     }
 
     /// Whether it obeys the fence headers.
@@ -110,6 +131,21 @@ pub(crate) fn answer(objects: BTreeMap<String, Vec<String>>) -> rpc::Result {
     rpc::done(&HelloReply { objects: objects.into_iter().map(|(key, names)| (key, named(names))).collect() })
 }
 
+/// The reply to `Handshake.Types`.
+pub(crate) fn answer_types(objects: BTreeMap<String, Vec<String>>) -> rpc::Result {
+    let types = objects.into_iter().map(|(id, names)| (id, Some(names))).collect();
+    rpc::done(&TypesReply { types })
+}
+
+/// The reply to `Handshake.Implements`.
+pub(crate) fn answer_implements(objects: &BTreeMap<String, Vec<String>>) -> rpc::Result {
+    let api = |id: &String| {
+        let (name, version) = id.split_once('/').unwrap_or((id, ""));
+        Api { name: name.to_owned(), version: version.to_owned() }
+    };
+    rpc::done(&ImplementsReply { apis: objects.keys().map(api).collect() })
+}
+
 impl Client {
     /// The handshake. Objects come and go, so it should not be cached for long.
     pub async fn hello(&self) -> Result<Hello, Error> {
@@ -118,13 +154,75 @@ impl Client {
 
     /// The handshake with fence headers: the plugin rejects earlier leaders from then on.
     ///
-    /// A plugin that does not know it is asked in the words of older generations. It takes the time of one call at most, and
-    /// changes nothing; a plugin that does not reply is slow, and no older one.
+    /// A plugin that lacks `Handshake.Hello` gets the handshake of v0.5. Both calls share one timeout.
     pub async fn hello_as(&self, call: &Call) -> Result<Hello, Error> {
-        let late = |_| Err(Fault::Broken(format!("no reply within {:?}", self.deadline)));
-        let said = tokio::time::timeout(self.deadline, self.greet(call)).await.unwrap_or_else(late);
-        said.map_err(|fault| fault.into_error(Class::Internal))
+        let late = |_| Err(Error::unsure(format!("no reply within {:?}", self.deadline)));
+        tokio::time::timeout(self.deadline, self.negotiate(call)).await.unwrap_or_else(late)
     }
+
+    async fn negotiate(&self, call: &Call) -> Result<Hello, Error> {
+        if let Some(reply) = self.handshake::<HelloReply>("Handshake.Hello", call).await? {
+            return Ok(reply.into());
+        }
+        let Some(reply) = self.handshake::<TypesReply>("Handshake.Types", call).await? else {
+            let message =
+                format!("the plugin has neither `Handshake.Hello` nor `Handshake.Types`: {TOO_OLD}");
+            return Err(Error::new(Class::Unavailable, message));
+        };
+        // Current plugins answer `Handshake.Types` too, but without the extensions that the managers must know about.
+        if [instance::ID, flavor::ID].iter().any(|id| reply.types.contains_key(*id)) {
+            return Err(Error::new(Class::Unavailable, "the plugin was replaced during the handshake"));
+        }
+        Ok(reply.into())
+    }
+
+    /// Calls one handshake method. Returns `None` if the plugin reports that it lacks the method.
+    async fn handshake<R: DeserializeOwned>(&self, method: &str, call: &Call) -> Result<Option<R>, Error> {
+        let into_error = |failure: Failure| Fault::from(failure).into_error(Class::Internal);
+        let request = self.request(method, &serde_json::Map::new(), call).map_err(into_error)?;
+        let (status, body) = match self.exchange(request).await {
+            Ok(response) => response,
+            Err(Failure::Unanswered(why)) => {
+                return Err(Error::unsure(format!(
+                    "the plugin did not answer `{method}` ({why}), so it has crashed or is too old: {TOO_OLD}"
+                )));
+            }
+            Err(failure) => return Err(into_error(failure)),
+        };
+        match reply::read(&body) {
+            Ok(reply) => Ok(Some(reply)),
+            Err(fault) if fault.is_unknown_method() => Ok(None),
+            Err(_) if is_from_before_json_rpc_2(status, &body) => Err(Error::unsure(format!(
+                "the plugin answered `{method}` with HTTP {status} instead of JSON-RPC 2.0, so it is faulty or too old: {TOO_OLD}"
+            ))),
+            Err(fault) => Err(fault.into_error(Class::Internal)),
+        }
+    }
+}
+
+/// Whether a failed reply looks like that of an early plugin, which has no JSON-RPC 2.0 error object. The statuses of a proxy,
+/// such as 502 and 503, do not count.
+fn is_from_before_json_rpc_2(status: StatusCode, body: &[u8]) -> bool {
+    let reply: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    matches!(status.as_u16(), 400 | 404 | 500) && !reply["error"].is_object()
+}
+
+impl From<TypesReply> for Hello {
+    fn from(reply: TypesReply) -> Self {
+        let interfaces = reply
+            .types
+            .into_iter()
+            .map(|(id, names)| (current_version(id), names.unwrap_or_default()))
+            .collect();
+        Hello { interfaces, generation: Generation::V0_5 }
+    }
+}
+
+/// The current version of an instance or flavor interface of v0.5. Any other ID is returned unchanged.
+fn current_version(id: String) -> String {
+    let translated = [&instance::INTERFACE, &flavor::INTERFACE];
+    let current = translated.into_iter().find(|interface| interface.older.contains(&id.as_str()));
+    current.map_or(id, |interface| interface.id.to_owned())
 }
 
 impl From<HelloReply> for Hello {
@@ -148,4 +246,23 @@ struct HelloReply {
 struct Object {
     name: String,
     proxy_for: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TypesReply {
+    types: BTreeMap<String, Option<Vec<String>>>,
+}
+
+#[derive(Serialize)]
+struct ImplementsReply {
+    #[serde(rename = "APIs")]
+    apis: Vec<Api>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Api {
+    name: String,
+    version: String,
 }

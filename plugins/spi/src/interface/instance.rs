@@ -39,7 +39,7 @@ pub const ID: &str = "Instance/0.6.1";
 
 pub(crate) static INTERFACE: Interface = Interface {
     id: ID,
-    older: &["Instance/0.1.0", "Instance/0.3.0", "Instance/0.5.0", "Instance/0.6.0"],
+    older: &["Instance/0.5.0", "Instance/0.6.0"],
     methods: &[
         Method::plain("Validate"),
         Method::fenced("Provision"),

@@ -354,8 +354,8 @@ impl Plugin {
         objects
     }
 
-    /// The same as [`objects`](Self::objects), also under the versions of before Hello, for the handshakes of that time.
-    pub(super) fn with_older(&self) -> BTreeMap<String, Vec<String>> {
+    /// The same as [`objects`](Self::objects), also under the interface versions of v0.5.
+    pub(super) fn objects_for_v0_5(&self) -> BTreeMap<String, Vec<String>> {
         let mut objects = self.objects();
         for Served { interface, .. } in self.interfaces.values() {
             let names = objects.get(interface.id).cloned().unwrap_or_default();

@@ -29,31 +29,6 @@ pub(super) async fn answer(plugin: &Plugin, body: &[u8], call: &Call) -> Option<
     Some(text)
 }
 
-/// The path where the clients of November 2016 call.
-pub(super) const FIRST_PATH: &str = "/rpc";
-
-/// The reply to a client of November 2016, and whether it is an error, which its status has to say. Those of the first two
-/// weeks speak JSON-RPC 1.0, where an error is a text.
-pub(super) async fn answer_first(plugin: &Plugin, body: &[u8], call: &Call) -> (String, bool) {
-    #[derive(Serialize, Default)]
-    struct First {
-        result: Any,
-        error: Option<String>,
-        id: Any,
-    }
-    let reply = match json::read::<Request>(&String::from_utf8_lossy(body)) {
-        Ok(request) if request.jsonrpc.is_some() => {
-            return (answer(plugin, body, call).await.unwrap_or_default(), false);
-        }
-        Ok(request) => match dispatch(plugin, &request, call).await {
-            Ok(result) => First { result: Some(result), error: None, id: request.id },
-            Err(fault) => First { result: None, error: Some(fault.message), id: request.id },
-        },
-        Err(error) => First { error: Some(error.to_string()), ..First::default() },
-    };
-    (serde_json::to_string(&reply).expect("raw values and strings always serialize"), reply.error.is_some())
-}
-
 fn wrong_version(request: &Request) -> Fault {
     #[derive(Serialize)]
     struct AsParsed<'a> {
@@ -81,10 +56,10 @@ async fn dispatch(plugin: &Plugin, request: &Request, call: &Call) -> Result {
     plugin.gate.record(call);
     match (service, name) {
         (handshake::SERVICE, "Hello") => return handshake::answer(plugin.with_extensions(call).await),
-        // Those of before know their own versions only.
-        (handshake::SERVICE, "Types") => return handshake::answer_types(plugin.with_older()),
-        (handshake::SERVICE | "Plugin", "Implements") => {
-            return handshake::answer_implements(&plugin.with_older());
+        // The handshake of v0.5, whose clients accept only the interface versions of their time.
+        (handshake::SERVICE, "Types") => return handshake::answer_types(plugin.objects_for_v0_5()),
+        (handshake::SERVICE, "Implements") => {
+            return handshake::answer_implements(&plugin.objects_for_v0_5());
         }
         (handshake::SERVICE, _) => return Err(request.no_method()),
         _ => {}

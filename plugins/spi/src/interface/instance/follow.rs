@@ -19,7 +19,6 @@ use crate::client::Client;
 use crate::error::{Class, Error};
 use crate::reply::{self, Fault};
 use crate::transport::LARGEST_ANSWER;
-use crate::wire;
 
 /// How many instances one plugin may list: three of the largest groups, and about 400 MiB at the leader.
 const MOST_LISTED: usize = 300_000;
@@ -70,10 +69,7 @@ impl Follower {
         partial: bool,
     ) -> Result<(Items, BTreeMap<PluginName, String>), Error> {
         let mut reader = Reader::after(self);
-        let (unread, unreachable) = match client.older() {
-            None => stream(client, subtype, partial, &mut reader).await?,
-            Some(_) => (Some(client.listed(subtype, &Tags::new(), true).await?), BTreeMap::new()),
-        };
+        let (unread, unreachable) = stream(client, subtype, partial, &mut reader).await?;
         if let Some(items) = unread {
             reader = Reader::after(self);
             items.iter().try_for_each(|it| reader.read(it.get().as_bytes())).map_err(Error::unsure)?;
@@ -186,11 +182,11 @@ async fn stream(
     let mark = rand::random::<u64>().to_string();
     let mut splitter = Splitter::new(&mark);
     let each = |piece: &[u8]| splitter.push(piece, |item| reader.read(item));
-    let sent =
-        wire::stream(&client.transport, "Instance.DescribeInstances", &asked, client.deadline, each).await;
-    let rest =
-        sent.map_err(Fault::from).and_then(|()| reply::read::<ReadDescriptions>(&splitter.rest().into()));
-    let mut rest = rest.map_err(|fault| fault.into_error(Class::Internal))?;
+    let into_error = |fault: Fault| fault.into_error(Class::Internal);
+    let request = client.request("Instance.DescribeInstances", &asked, &Call::default());
+    let request = request.map_err(Fault::from).map_err(into_error)?;
+    client.transport.stream(request, client.deadline, each).await.map_err(Fault::from).map_err(into_error)?;
+    let mut rest: ReadDescriptions = reply::read(&splitter.rest().into()).map_err(into_error)?;
     let unreachable = std::mem::take(&mut rest.unreachable);
     let items = rest.items()?;
     Ok((items.first().is_none_or(|it| it.get() != mark).then_some(items), unreachable))

@@ -30,8 +30,8 @@ pub(crate) fn plugin(exchange: &Exchange) -> (Plugin, Arc<Recorded>) {
     let subtype = if error.starts_with("no-plugin:") { "another" } else { subtype };
     let plugin = match exchange.method().split('.').next().unwrap_or_default() {
         _ if error.starts_with("rpc: can't find service") => Plugin::default(),
-        // The handshakes of before Hello.
-        "Handshake" | "Plugin" if !exchange.method().ends_with(".Hello") => {
+        // The handshake of v0.5.
+        "Handshake" if !exchange.method().ends_with(".Hello") => {
             Plugin::default().with_instances("", recorded.clone()).with_flavor("", recorded.clone())
         }
         "Flavor" => Plugin::default().with_flavor(subtype, recorded.clone()),

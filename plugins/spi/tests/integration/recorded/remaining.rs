@@ -1,5 +1,5 @@
 //! Every exchange that the other modules except: the defects that our server does not repeat, the controllers that it does not have,
-//! and the groups of older generations. `infrakit local` meets all of these, so our client has to understand them.
+//! and the groups of v0.5. `infrakit local` meets all of these, so our client has to understand them.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ fn is_tested_elsewhere(exchange: &Exchange) -> bool {
         (generations::FILES, generations::NOT_CALLED),
         (generations::FILES, generations::NOT_SERVED),
     ];
-    // By `a_hello_counts_as_its_versions_say` and `plugins_in_c_are_called_as_they_need_it`.
-    is_handshake(exchange) && ["client-tolerance", "legacy-c-sdk"].contains(&exchange.file)
+    // By `a_hello_counts_as_its_versions_say`.
+    is_handshake(exchange) && exchange.file == "client-tolerance"
         || modules
             .iter()
             .any(|(files, but)| files.contains(&exchange.file) && !but.iter().any(|it| it.covers(exchange)))
 }
 
 fn is_handshake(exchange: &Exchange) -> bool {
-    ["Handshake.", "Plugin."].iter().any(|it| exchange.method().starts_with(it))
+    exchange.method().starts_with("Handshake.")
 }
 
 #[tokio::test]
@@ -49,8 +49,8 @@ async fn replay(exchange: &Exchange) -> Result<(), String> {
         let said = found.expect("found").client().instances("").validate(&Opaque::null()).await;
         return check(said.as_ref().is_err_and(|it| it.class == Class::Unsure), format!("{said:?}"));
     }
-    if is_handshake(exchange) && (exchange.error().is_some() || exchange.file == "http-errors") {
-        // Each generation knew its own handshake only. Our server knows all.
+    if is_handshake(exchange) && exchange.error().is_some() {
+        // Each generation knew its own handshake only. Our server knows both.
         let (_, reply) = server::Served::new(plugin::plugin(exchange).0).send(exchange).await;
         return check(serde_json::from_str::<Value>(&reply).is_ok_and(|it| it["result"].is_object()), reply);
     }
@@ -96,10 +96,10 @@ async fn call(client: &Client, exchange: &Exchange) -> Result<Value, Error> {
     let (groups, controller, stack) = (client.groups(""), client.controller(""), client.stack());
     let (name, done) = (params["Metadata"]["name"].as_str(), |()| json!({}));
     Ok(match exchange.method() {
-        "Group.CommitGroup" | "Group.WatchGroup" => {
+        "Group.CommitGroup" => {
             json!({"Details": groups.commit(&id, &opaque(&params["Spec"]["Properties"]), false).await?})
         }
-        "Group.DescribeGroup" | "Group.InspectGroup" => {
+        "Group.DescribeGroup" => {
             let members = groups.describe(&id).await?.instances;
             let members =
                 members.iter().map(|it| serde_json::from_str(&description_to_json(it)).expect("JSON"));

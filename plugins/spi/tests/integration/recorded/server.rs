@@ -77,12 +77,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         file: "handshake",
         which: Methods(&["Handshake.Implements", "Handshake.Types"]),
-        why: "answered since old controllers are served, which `generations` tests",
-    },
-    Exception {
-        file: "http-errors",
-        which: Methods(&["Plugin.Implements"]),
-        why: "answered since old controllers are served, which `generations` tests",
+        why: "answered for the controllers of v0.5, which `generations` tests",
     },
     Exception {
         file: "l4",

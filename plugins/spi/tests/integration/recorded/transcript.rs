@@ -24,13 +24,7 @@ files!(
     "info",
     "instance",
     "l4",
-    "legacy-c-sdk",
-    "legacy-nov2016-jsonrpc1-http",
-    "legacy-oct2016-rest",
-    "legacy-oct28-2016-netrpc-socket",
     "legacy-pre-hello-nov2017",
-    "legacy-v0.1.0",
-    "legacy-v0.3.1",
     "legacy-v0.5",
     "manager",
     "metadata",
@@ -72,10 +66,8 @@ impl Exchange {
         self.record["raw_request"].as_str().map_or_else(|| self.record["request"].to_string(), str::to_owned)
     }
 
-    /// The parameters, without the list around them that JSON-RPC 1.0 has.
     pub(crate) fn params(&self) -> Value {
-        let params = &self.record["request"]["params"];
-        params.get(0).unwrap_or(params).clone()
+        self.record["request"]["params"].clone()
     }
 
     /// The message of a recorded error.
