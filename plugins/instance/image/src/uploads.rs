@@ -257,7 +257,8 @@ impl Provider for Uploads {
         for key in self.bucket.keys(RECORDS).await? {
             all.extend(self.get(key.trim_start_matches(RECORDS)).await?);
         }
-        // The process that began an upload may have ended, and managers before 0.5.0 do not repeat a call whose instance is listed.
+        // The process that began an upload may have ended, and a caller without `Creation/0.1.0` does not repeat a call
+        // whose instance is listed.
         for machine in all
             .iter()
             .filter(|it| it.phase == Phase::Starting && kit::tags::has_all(&it.tags, &self.namespace))

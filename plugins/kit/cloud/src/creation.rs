@@ -191,8 +191,8 @@ impl Creations {
         }
     }
 
-    /// Continues a creation whose first reply was lost, without waiting for a repeated call. Managers before 0.5.0 make none for
-    /// a machine that is listed.
+    /// Continues a creation whose first reply was lost, without waiting for a repeated call. A caller without `Creation/0.1.0`,
+    /// such as a controller of Docker's InfraKit, does not repeat the call for a machine that is listed.
     async fn recover(
         self: Arc<Self>,
         fleet: Arc<Fleet>,

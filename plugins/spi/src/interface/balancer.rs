@@ -236,7 +236,7 @@ impl Balancers for RemoteBalancers {
 
     async fn features(&self, name: &str) -> Result<BalancerFeatures, Error> {
         match self.0.call("Balancer.Features", &Params::of(name, 0), &Call::default()).await {
-            // Plugins of 0.4.0 lack the method, and each says so in its own words.
+            // The method is optional, and a plugin without it may report that in any words.
             Err(Fault::Said { class: None | Some(Class::InvalidSpec), .. }) => {
                 Ok(BalancerFeatures::default())
             }
