@@ -39,22 +39,32 @@ COMPLETIONS = {
 }
 
 
-def blocks():
-    for page in [TOP / "README.md", *sorted(TOP.glob("docs/**/*.md"))]:
+def pages(top):
+    return [top / "README.md", *sorted(top.glob("docs/**/*.md"))]
+
+
+def blocks(top):
+    """Yields the place, the first key and the text of each spec or fragment."""
+    for page in pages(top):
         text = page.read_text()
         for block in re.finditer(r"^ *```yaml\n(.*?)^ *```", text, re.MULTILINE | re.DOTALL):
             key, line = re.search(r"^[ -]*(\w+):", block[1], re.MULTILINE)[1], text.count("\n", 0, block.start()) + 1
             if key not in OTHER_FILES:
-                yield pytest.param(key, textwrap.dedent(block[1]), id=f"{page.relative_to(TOP)}:{line}")
+                yield f"{page.relative_to(top)}:{line}", key, textwrap.dedent(block[1])
 
 
-@pytest.mark.parametrize(("key", "text"), list(blocks()))
-def test_the_spec_is_valid(key, text, tmp_path):
+def whole_spec(key, text):
     text = text.replace("SHA256: …", "SHA256: " + "a" * 64)
     text = re.sub("AAAA…", lambda it: f"AAAAC3NzaC1lZDI1NTE5AAAAIA{it.start():042}", text)
     if key != "kind":
         [complete] = [function for keys, function in COMPLETIONS.items() if key in keys.split()]
         text = yaml.safe_dump(complete(yaml.safe_load(text)))
+    return text
+
+
+@pytest.mark.parametrize(("key", "text"), [pytest.param(key, text, id=place) for place, key, text in blocks(TOP)])
+def test_the_spec_is_valid(key, text, tmp_path):
+    text = whole_spec(key, text)
     for folder in re.findall(r"Manifest: (\./\S+)", text):
         (tmp_path / folder).mkdir(parents=True)
         (tmp_path / folder / "shop.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}")
