@@ -210,12 +210,7 @@ impl Service {
             if state.cluster.is_none() || change.level() <= state.level {
                 return Err(Error::new(Code::Unavailable, "the cluster is still starting"));
             }
-            return Err(Error::new(Code::Conflict, "this operation is not supported by every manager yet")
-                .cause(format!(
-                    "the cluster is at feature level {level}, but the operation needs level {}",
-                    change.level()
-                ))
-                .remedy("upgrade all managers (`infrakit manager ls` shows versions); nothing was changed"));
+            return Err(unavailable(&raft::Error::LevelTooLow { level, needed: change.level() }));
         }
         let Ok(_place) = self.waiting.try_acquire() else {
             return Err(Error::new(Code::Busy, format!("{WAITING} changes are already pending"))

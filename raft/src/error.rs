@@ -17,6 +17,9 @@ pub enum Error {
     /// Nothing was done: the command is larger than what one message between managers may carry.
     #[error("the change is {bytes} bytes, but at most {most} can be replicated in one log entry")]
     TooLarge { bytes: usize, most: usize },
+    /// Nothing was done: a manager of an earlier release could not read the command.
+    #[error("the cluster is at feature level {level}, but the operation needs level {needed}")]
+    LevelTooLow { level: u32, needed: u32 },
     /// This replica has stopped for good.
     #[error("the Raft replica has stopped: {0}")]
     Fatal(String),

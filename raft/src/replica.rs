@@ -177,12 +177,17 @@ impl Replica {
     }
 
     /// Proposes a command and waits until it is applied here. With a `term`, it is written only
-    /// if this replica still leads in that term.
+    /// if this replica still leads in that term. A command above the cluster's feature level is never written.
     ///
     /// After `Unavailable`, it may be repeated with the same request id: the state keeps the first answer.
     pub async fn propose(&self, command: &Command, term: Option<Term>) -> Result<Answer, Error> {
+        let level = self.published.borrow().state.level;
+        let needed = command.change.level();
+        if needed > level {
+            return Err(Error::LevelTooLow { level, needed });
+        }
         let (responder, answer) = ProgressResponder::complete_only();
-        let encoded = codec::encode_command(command, self.published.borrow().state.level);
+        let encoded = codec::encode_command(command, level);
         if encoded.0.len() > LARGEST_ENTRY && !is_left_out(Protection::TooLarge) {
             return Err(Error::TooLarge { bytes: encoded.0.len(), most: LARGEST_ENTRY });
         }

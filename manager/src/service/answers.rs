@@ -147,6 +147,11 @@ pub(super) fn unavailable(error: &raft::Error) -> Error {
                 "split the request, or move large texts such as scripts out of the spec; nothing was changed",
             )
         }
+        raft::Error::LevelTooLow { .. } => {
+            Error::new(Code::Conflict, "this operation is not supported by every manager yet")
+                .cause(error.to_string())
+                .remedy("upgrade all managers (`infrakit manager ls` shows versions); nothing was changed")
+        }
         raft::Error::Fatal(_) => Error::new(Code::Internal, "this manager has stopped")
             .cause(error.to_string())
             .remedy("check its log, and restart it"),
