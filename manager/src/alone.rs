@@ -108,12 +108,17 @@ impl Alone {
 
     /// It leads, and does nothing yet.
     pub(crate) async fn leads() -> Self {
+        Self::founded_by(named("one")).await
+    }
+
+    /// Like [`Alone::leads`], at the feature level of this manager.
+    pub(crate) async fn founded_by(manager: Manager) -> Self {
         let alone = Self::elected().await;
         let identity = alone.replica.identity();
         let change = Change::Bootstrap {
             cluster: identity.cluster.clone(),
             lineage: identity.lineage,
-            manager: named("one"),
+            manager,
             authority: None,
         };
         assert_eq!(alone.propose(change).await, Answer::Joined(NodeId(1)));
@@ -122,15 +127,28 @@ impl Alone {
 
     /// It leads, and reconciles its groups with this world.
     pub(crate) async fn with<W: World>(world: W) -> Self {
-        let mut alone = Self::leads().await;
-        let (replica, world, clock) = (alone.replica.clone(), Arc::new(world), alone.clock.clone());
-        let (assessments, gate) = (alone.assessments.clone(), alone.gate.clone());
-        let work = while_leading(alone.replica.watch_role(), move |term| {
-            let (replica, world, clock) = (replica.clone(), world.clone(), clock.clone());
-            controllers::run(term, replica, world, assessments.clone(), clock, gate.clone())
+        Self::leads().await.reconciling(world)
+    }
+
+    /// Runs the controllers with this world.
+    pub(crate) fn reconciling<W: World>(mut self, world: W) -> Self {
+        let replica = self.replica.clone();
+        let world = Arc::new(world);
+        let clock = self.clock.clone();
+        let assessments = self.assessments.clone();
+        let gate = self.gate.clone();
+        let work = while_leading(self.replica.watch_role(), move |term| {
+            controllers::run(
+                term,
+                replica.clone(),
+                world.clone(),
+                assessments.clone(),
+                clock.clone(),
+                gate.clone(),
+            )
         });
-        alone.work = Some(task::spawn(work));
-        alone
+        self.work = Some(task::spawn(work));
+        self
     }
 
     pub(crate) async fn propose(&self, change: Change) -> Answer {

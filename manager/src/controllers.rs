@@ -34,10 +34,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::command::MIN_CONTROLLER_LEVEL;
 use model::failpoints::{Protection, is_left_out};
 use model::{ObjectKey, State, Term};
 use raft::Replica;
 use tokio::sync::Notify;
+use tokio::sync::watch::error::RecvError;
 use tokio::task::JoinSet;
 
 use crate::call_gate::CallGate;
@@ -72,6 +74,9 @@ pub(crate) async fn run<W: World>(
     }
     assessments.clear();
     clock.raise(replica.published().state.time);
+    if until_level_suffices(&replica).await.is_err() {
+        return;
+    }
     let mut states = replica.watch_declared();
     let mut tasks = JoinSet::new();
     let lease = Lease::new(replica.clone(), term);
@@ -134,6 +139,20 @@ pub(crate) async fn run<W: World>(
             }
         }
     }
+}
+
+/// Waits until every manager can read what the controllers write. Fails if the replica stops.
+async fn until_level_suffices(replica: &Replica) -> Result<(), RecvError> {
+    let state = replica.published().state;
+    if state.level >= MIN_CONTROLLER_LEVEL {
+        return Ok(());
+    }
+    if state.cluster.is_some() {
+        tracing::warn!(feature_level = state.level, "{}", Assessments::AWAITS_UPGRADE);
+    }
+    replica.watch_state().wait_for(|it| it.state.level >= MIN_CONTROLLER_LEVEL).await?;
+    tracing::info!("the feature level has risen; starting the controllers");
+    Ok(())
 }
 
 fn exists(state: &State, key: &ObjectKey) -> bool {

@@ -264,8 +264,7 @@ impl Fault<'_> {
             || leader.is_some_and(|it| waits(&it.published().state))
     }
 
-    /// Whether the leader has nothing to do for a group. One of the level before does not know whether a group was
-    /// there before, so nobody frees one then.
+    /// Whether the leader has nothing to do for a group.
     fn rests(&self, at: usize) -> bool {
         let group = &self.story.groups[at];
         let Some(replica) = self.cluster.leader().and_then(|leader| self.cluster.replica(leader)) else {
@@ -275,7 +274,7 @@ impl Fault<'_> {
         let rests = |it: &model::state::GroupState| {
             it.intents.is_empty() && it.outdated().count() == 0 && it.running() == group.size as usize
         };
-        state.level >= 2 && state.group(&GroupId::new(group.name)).is_some_and(|it| rests(it))
+        state.group(&GroupId::new(group.name)).is_some_and(|it| rests(it))
     }
 
     /// It is replaced if that lasts, and must not be destroyed when it is listed again.
@@ -326,10 +325,8 @@ impl Fault<'_> {
         self.story.count("a new template");
         // What nobody may look at is not rolled: every member would wait for it to be listed.
         let at = any_group(self.story.groups.len() - 1);
-        // At feature level 1, instance ids are compared without their plugins.
-        let may_move = self.story.first_level() >= 2;
         let group = &mut self.story.groups[at];
-        group.changes(may_move);
+        group.changes(true);
         // Every member is replaced once, also those that are made of the old one meanwhile, and the one that is
         // to take a slot over.
         group.may_destroy += group.most + group.may().surge as u32;

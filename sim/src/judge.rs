@@ -221,8 +221,7 @@ fn of_group(provider: &Provider, state: &State, group: &Group) -> Vec<String> {
     // One that came back may take its slot again from one that was never ready.
     let may_go = |it: &&Instance| is_given_up(provider, it) || was_hidden(provider, it);
     let surplus = provider.instances.iter().filter(ours).filter(may_go).count();
-    let interim: usize =
-        by_slot.values().map(|it| replaced_interim_members(it, &provider.ended_before_trial)).sum();
+    let interim: usize = by_slot.values().map(|it| replaced_interim_members(it)).sum();
     if destroyed > group.may_destroy as usize + surplus + interim {
         violations.push(format!(
             "{}: {destroyed} instances were destroyed where {} were to go",
@@ -242,14 +241,11 @@ fn takes_over(provider: &Provider, new: &Instance, old: &Instance) -> bool {
 }
 
 /// How many interim members of one slot the rollout had to replace in addition. One that follows a member that the managers
-/// destroyed does not count, or a loop of creating and destroying would excuse itself, unless that destruction began
-/// before the trial did.
-fn replaced_interim_members(slot: &[&Instance], before_trial: &BTreeSet<InstanceRef>) -> usize {
+/// destroyed does not count, or a loop of creating and destroying would excuse itself.
+fn replaced_interim_members(slot: &[&Instance]) -> usize {
     let predecessors = std::iter::once(None).chain(slot.iter().map(Some));
     let replaced = slot.iter().zip(predecessors).filter(|(it, _)| it.is_interim && it.ended_by.is_some());
-    replaced
-        .filter(|(_, before)| before.is_none_or(|it| it.ended_by.is_none() || before_trial.contains(&it.at)))
-        .count()
+    replaced.filter(|(_, before)| before.is_none_or(|it| it.ended_by.is_none())).count()
 }
 
 /// Reports each instance that was claimed while the group already had its largest size. An instance does not count while a

@@ -236,10 +236,9 @@ impl Story {
     }
 
     /// The feature level at which the cluster starts. Some start at the level of a release and are upgraded during the run.
-    pub(crate) fn first_level(&self) -> u32 {
+    fn first_level(&self) -> u32 {
         match (self.plan.story, self.seed % 8) {
-            (Kind::Everything, 0 | 4) => 1,
-            (Kind::Everything, 2) => 2,
+            (Kind::Everything, 2) => 4,
             (Kind::Everything, 6) => 3,
             _ => LEVEL,
         }
@@ -261,9 +260,6 @@ impl Story {
             if self.first_level() < LEVEL && fault == self.plan.faults / 2 {
                 self.tell("every manager runs the newer program");
                 self.propose(&mut cluster, Change::Join { manager: founder(LEVEL), token: None }).await;
-                if self.first_level() < 3 {
-                    note_rollouts_put_on_trial(&cluster);
-                }
             }
             let wait = Duration::from_millis(raft::between(100, 2 * pause.as_millis() as u64));
             self.pass(&mut cluster, &mut damage, Instant::now() + wait).await;
@@ -282,8 +278,7 @@ impl Story {
         let group = GroupId::new(self.groups[0].name);
         let held = |cluster: &Cluster| {
             let replica = cluster.leader().and_then(|leader| cluster.replica(leader))?;
-            let state = replica.published().state;
-            (state.level >= 2).then(|| state.group(&group).cloned()).flatten()
+            replica.published().state.group(&group).cloned()
         };
         let Some(stopped) = held(cluster).and_then(|group| group.members().next().cloned()) else { return };
         for (runs, within) in [(false, 40), (true, 60)] {
@@ -523,14 +518,4 @@ fn digest(calls: &[Call], began: Option<Instant>) -> u64 {
         (began.map(|began| call.at - began), call.node, call.term, call.to_string()).hash(&mut hasher);
     }
     hasher.finish()
-}
-
-/// Before level 3, a rollout empties slots without regard to a trial. The trial's limit then has them refilled from the stable template.
-fn note_rollouts_put_on_trial(cluster: &Cluster) {
-    let Some(leader) = cluster.leader().and_then(|it| cluster.replica(it)) else { return };
-    for group in leader.published().state.groups.values().filter(|it| it.is_on_trial()) {
-        let members = group.roster.values().flat_map(|it| it.instances());
-        let ending = members.filter(|it| it.terminating.is_some()).map(|it| it.instance.clone());
-        cluster.provider().ended_before_trial.extend(ending);
-    }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::command::MIN_CONTROLLER_LEVEL;
 use model::{
     GroupId, GroupState, Health, InstanceRef, Millis, ObjectKey, Observed, Plan, Revision, State, Term, tags,
 };
@@ -96,6 +97,16 @@ impl Assessment {
 impl Assessments {
     pub(crate) const PAUSED: &str =
         "the leader was started with --pause-controllers, so nothing is created, healed or deleted";
+    pub(super) const AWAITS_UPGRADE: &str = "a manager is older than 0.4.0, so nothing is created, healed or deleted; \
+         upgrade the other managers (`infrakit manager ls` shows versions)";
+
+    /// Why no controller runs while this manager leads, if none does.
+    pub(crate) fn pause_reason(&self, state: &State) -> Option<&'static str> {
+        if self.is_paused {
+            return Some(Self::PAUSED);
+        }
+        (state.level < MIN_CONTROLLER_LEVEL).then_some(Self::AWAITS_UPGRADE)
+    }
 
     pub(crate) fn of(&self, group: &GroupId) -> Option<Arc<Assessment>> {
         self.all().by_group.get(group).cloned()

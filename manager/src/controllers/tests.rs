@@ -5,6 +5,7 @@ mod clouds;
 mod healing;
 mod health;
 mod in_place;
+mod levels;
 mod objects;
 mod protection;
 mod renewal;

@@ -39,20 +39,20 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Whether the backups use a key in their own directory. Before feature level 3 they all do. They go on using that key as long
-    /// as it is there, because it may be the only one of which the operator has a copy.
-    fn has_own_key(&self, state: &State) -> bool {
-        state.level < 3 || self.dir.join(KEY_FILE).exists() && !self.dir.join(USES_CLUSTER_KEY).exists()
+    /// Whether the backups use a key in their own directory, as those of releases before 0.4.0 did. They go on using that key as
+    /// long as it is there, because it may be the only one of which the operator has a copy.
+    fn has_own_key(&self) -> bool {
+        self.dir.join(KEY_FILE).exists() && !self.dir.join(USES_CLUSTER_KEY).exists()
     }
 
     /// Where the key of these backups is, as `NodeDetails.backup_key` names it.
     pub(crate) fn key_status(&self, state: &State) -> &'static str {
-        if self.has_own_key(state) { "InBackupDirectory" } else { export_status(state) }
+        if self.has_own_key() { "InBackupDirectory" } else { export_status(state) }
     }
 
     fn key(&self, state: &State) -> io::Result<Key> {
-        if self.has_own_key(state) {
-            return keyfile::key_in(&self.dir.join(KEY_FILE), true);
+        if self.has_own_key() {
+            return keyfile::key_in(&self.dir.join(KEY_FILE), false);
         }
         let bytes = state.backup_key.as_ref().and_then(|it| it.key.expose().try_into().ok());
         let key =
@@ -108,7 +108,9 @@ pub(crate) async fn keep(schedule: Schedule, replica: Replica, clock: Clock, met
     let mut states = replica.watch_state();
     // Before the bootstrap there is nothing to back up.
     if states
-        .wait_for(|it| it.state.cluster.is_some() && (it.state.level < 3 || it.state.backup_key.is_some()))
+        .wait_for(|it| {
+            it.state.cluster.is_some() && (it.state.backup_key.is_some() || schedule.has_own_key())
+        })
         .await
         .is_err()
     {
@@ -190,6 +192,8 @@ mod tests {
             keep: 2,
             key_copy: None,
         };
+        std::fs::create_dir(&schedule.dir).expect("a directory");
+        let key = key(&schedule.dir.join(KEY_FILE), true).expect("the directory gets its own key");
         let backup = |cluster: &str, lineage, index| {
             let identity = Identity { cluster: cluster.into(), lineage, node: NodeId(1) };
             let published = Published { state: Arc::new(State::default()), index };
@@ -211,7 +215,6 @@ mod tests {
             "ourselve-1700000000-000000000100.backup",
         ];
         assert_eq!(names, expected);
-        let key = key(&schedule.dir.join(KEY_FILE), false).expect("it is there");
         let file = std::fs::read(schedule.dir.join(expected[3])).expect("it is there");
         assert_eq!(Backup::open(&file, &key).expect("it opens").head.last.index, model::LogIndex(100));
     }

@@ -303,8 +303,8 @@ impl Service {
         let (state, key) = (self.replica.published().state, ObjectKey::group(&group.spec.id));
         shown.protected = state.protected.contains(&key);
         shown.conditions.extend(super::conditions::pending_prune(&state, &key));
-        if self.assessments.is_paused {
-            crate::controllers::Assessments::PAUSED.clone_into(&mut shown.summary);
+        if let Some(reason) = self.assessments.pause_reason(&state) {
+            reason.clone_into(&mut shown.summary);
             shown.conditions.retain(|it| it.r#type != "Stalled");
             shown.conditions.push(pb::Condition {
                 r#type: "Stalled".to_owned(),

@@ -7,13 +7,9 @@ use model::{Actor, Allocation, Answer, Change, GroupSpec, Revision, State};
 
 use super::Service;
 use super::answers::{is_done, no_group, refused};
-use super::changes::ChangeSet;
 use super::changes::forecast::summary;
 use super::changes::sizes::autoscaler_warning;
 use super::volumes::Losses;
-
-/// How often a scale is retried below feature level 3 when another commit came in between.
-const MAX_RETRIES: usize = 5;
 
 impl Service {
     pub(super) async fn scale_now(
@@ -24,9 +20,6 @@ impl Service {
         let (id, began) = (api::request_id(&request.request_id)?, SystemTime::now());
         self.refresh_volumes([request.group.as_str().into()]).await;
         let state = self.read().await?.state;
-        if state.level < 3 {
-            return self.scale_by_commit(request, by).await;
-        }
         let spec = resized(&state, &request)?;
         let group = state.group(&spec.id).ok_or_else(|| no_group(&request.group))?;
         let is_growth = spec.allocation.count() > group.desired();
@@ -50,30 +43,6 @@ impl Service {
         reply.committed.iter_mut().for_each(|it| it.warnings.extend(autoscaler_warning(&state, &spec)));
         losses.warn_in(&mut reply);
         Ok(reply)
-    }
-
-    /// Managers of earlier releases know no resize, so the new size is committed as a revision until all are upgraded.
-    async fn scale_by_commit(&self, request: pb::ScaleRequest, by: &Actor) -> Result<pb::CommitReply, Error> {
-        for attempt in 0..MAX_RETRIES {
-            let state = self.read().await?.state;
-            let spec = resized(&state, &request)?;
-            let stored = state.group(&spec.id).map(|group| group.revision.0);
-            let commit = pb::CommitRequest {
-                // Each attempt is a new request: the one before was refused and changed nothing.
-                request_id: if attempt == 0 { request.request_id.clone() } else { Vec::new() },
-                items: vec![pb::CommitItem {
-                    spec: Some(api::spec(&spec, Revision(0))),
-                    if_revision: request.if_revision.or(stored),
-                }],
-                allow_missing_plugins: false,
-            };
-            match self.apply_groups(ChangeSet::of(commit)?, by).await {
-                Err(Error { code: Code::Conflict, .. }) if request.if_revision.is_none() => {}
-                result => return result,
-            }
-        }
-        Err(Error::new(Code::Conflict, format!("group `{}` is being changed concurrently", request.group))
-            .remedy("try again; nothing was changed"))
     }
 }
 

@@ -291,12 +291,8 @@ impl Peer {
         snapshot: Snapshot,
     ) -> Result<tonic::Response<pb::SnapshotReply>, Status> {
         let mut client = self.line.client().map_err(Status::unavailable)?;
-        let known = match client.pieces(pb::PiecesRequest { header: Some(self.header()) }).await {
-            Ok(reply) => reply.into_inner().digests,
-            // An older program.
-            Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
-            Err(status) => return Err(status),
-        };
+        let known =
+            client.pieces(pb::PiecesRequest { header: Some(self.header()) }).await?.into_inner().digests;
         let Snapshot { meta, snapshot: data } = snapshot;
         let cut = move || Ok((snapshot::head(&meta, &data), difference::chunks(&data, known)));
         let (head, chunks) = self.blocking.run(cut).await?;

@@ -115,8 +115,6 @@ pub(crate) struct Provider {
     pub(crate) half_made: BTreeSet<InstanceRef>,
     /// Every claim to destroy an instance. A refused claim has the index of the log entry that closed it.
     pub(crate) destroy_claims: BTreeMap<InstanceRef, BTreeMap<IntentId, Option<LogIndex>>>,
-    /// The instances that a rollout was destroying when the cluster reached feature level 3, which put its template on trial.
-    pub(crate) ended_before_trial: BTreeSet<InstanceRef>,
     /// Since when the drain of each instance has been refused, and since when it would be granted.
     pub(crate) undrained_since: BTreeMap<InstanceRef, (Instant, Option<Instant>)>,
     /// When a group was last freed. Until its members are known again, only their tags show their group.

@@ -31,7 +31,7 @@ impl<W: World> Reconciler<W> {
         group: &GroupState,
         now: Timestamp,
     ) -> bool {
-        if self.observed.bounds.level < 3 || group.lifecycle != Lifecycle::Managed || group.paused.is_some() {
+        if group.lifecycle != Lifecycle::Managed || group.paused.is_some() {
             return false;
         }
         let mut announced = BTreeSet::new();

@@ -156,8 +156,7 @@ impl<W: World> Reconciler<W> {
     ) -> bool {
         let was_ready =
             |it: &Occupied| it.is_ready() && group.template_of(it.template).template.makes_managers();
-        self.observed.bounds.level >= 2
-            && known.health == Health::Unknown
+        known.health == Health::Unknown
             && known.since + OUT_OF_SIGHT <= now
             && group.troubled.is_none_or(|at| at + HEALTH_EVERY < now)
             && !self.remarks.contains(&Fact::OutOfSight)
@@ -187,7 +186,6 @@ impl<W: World> Reconciler<W> {
                     "a maintenance action on a member finished"
                 );
                 let of = instance.clone();
-                // It is asked for only since feature level 2.
                 match what {
                     Upkeep::Start => {
                         self.started.insert(of.clone(), now);
@@ -227,13 +225,12 @@ impl<W: World> Reconciler<W> {
                 let made = InstanceRef::new(group.plugin_of(*template), made);
                 self.prepared.extend(notes.prepared.get().map(|tags| (made, tags.clone())));
             }
-            // Programs until feature level 2 do not know it.
-            Task::Destroy { instance, .. } if self.observed.bounds.level >= 2 => {
+            Task::Destroy { instance, .. } => {
                 let why = notes.not_drained.get().cloned();
                 self.remarks
                     .extend(why.map(|message| Fact::NotDrained { instance: instance.clone(), message }));
             }
-            Task::Destroy { .. } | Task::Label { .. } => {}
+            Task::Label { .. } => {}
         }
     }
 

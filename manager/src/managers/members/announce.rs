@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::command::{LEVEL, Manager};
+use model::command::Manager;
 use raft::{Application, Dial, Joined, Role};
 use tokio::sync::watch;
 
@@ -32,16 +32,9 @@ impl Members {
             let known = state.managers.get(&self.me()).cloned();
             match known {
                 Some(known) => {
-                    let current = as_recorded(me, &known, LEVEL);
+                    let current = as_recorded(me, &known);
                     if current == known {
                         return;
-                    }
-                    let current = as_recorded(me, &known, state.level);
-                    if current == known {
-                        if states.changed().await.is_err() {
-                            return;
-                        }
-                        continue;
                     }
                     match self.announce_to_any(vouched_for(current)).await {
                         // A leader of an older version does not record what it does not know.
@@ -81,7 +74,7 @@ impl Members {
             // A manager that stopped right after it joined knows its peers, but may not have applied its own entry.
             let has_joined = self.replica.members().len() > 1 && !state.removed.contains_key(&self.me());
             if let Some(known) = state.managers.get(&self.me()).or(has_joined.then_some(me)) {
-                let current = as_recorded(me, known, state.level);
+                let current = as_recorded(me, known);
                 if let Err((error, _)) = self.announce_to_any(vouched_for(current)).await {
                     tracing::debug!(
                         error,
@@ -111,15 +104,9 @@ impl Members {
     }
 }
 
-/// What a cluster of this level records of this manager; its name and its disk stay what they were.
-fn as_recorded(me: &Manager, known: &Manager, level: u32) -> Manager {
+/// What the cluster records of this manager; its name and its disk stay what they were.
+fn as_recorded(me: &Manager, known: &Manager) -> Manager {
     let mut current = Manager { storage: known.storage.clone(), name: known.name.clone(), ..me.clone() };
-    if level < 2
-        && let Some(machine) = &mut current.instance
-    {
-        // Not recorded until every manager knows what it is.
-        machine.plugin = None;
-    }
     // Which member of a group it runs on, the cluster knows, and it need not.
     if let Some(member) = known.instance.as_ref().filter(|it| it.by_group) {
         let said = current.instance.get_or_insert_with(|| member.clone());
