@@ -32,7 +32,7 @@ pub(crate) fn arguments(command: &Command) -> Vec<OsString> {
     rewritten(std::env::args_os().collect(), command, var("INFRAKIT_HOST").as_deref(), is_plugin)
 }
 
-fn rewritten(
+pub(crate) fn rewritten(
     mut all: Vec<OsString>,
     command: &Command,
     host: Option<&str>,

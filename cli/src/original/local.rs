@@ -38,8 +38,8 @@ use crate::tips;
 use target::{Look, Target};
 use verb::Verb;
 
-/// How long a plugin may take to say what it serves, when all are asked.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+/// How long each plugin may take for its handshake when all plugins are listed.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The interfaces with verbs. Of two verbs of one name, that of the first interface has it.
 static INTERFACES: [(&str, &[Verb]); 10] = [
@@ -144,15 +144,6 @@ fn command(name: &PluginName, offered: &[Offered]) -> Command {
     })
 }
 
-/// Every verb of every interface as a command, named `INTERFACE VERB`.
-#[cfg(all(test, feature = "default"))]
-pub(crate) fn verbs() -> impl Iterator<Item = (String, Command)> {
-    INTERFACES.iter().flat_map(|(interface, verbs)| {
-        let interface = interface.split('/').next().unwrap_or_default();
-        verbs.iter().map(move |it| (format!("{interface} {}", it.name), (it.args)(Command::new(it.name))))
-    })
-}
-
 /// The interfaces that an object answers to: the base object is a dot, or nothing.
 fn interfaces<'a>(hello: &'a Hello, subtype: &'a str) -> impl Iterator<Item = &'a str> {
     let is_it = move |object: &String| object == subtype || subtype.is_empty() && object == ".";
@@ -237,7 +228,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
 
 /// All objects that have verbs, each with their names. Of a plugin that does not answer, a warning says so.
 async fn all(global: &Global) -> Result<Vec<(String, Vec<String>)>, Failure> {
-    let found = place::plugins(global, ANSWERS_WITHIN).await?;
+    let found = place::plugins(global, HANDSHAKE_TIMEOUT).await?;
     let asked = found.iter().map(|plugin| async move { (&plugin.name, plugin.client().hello().await) });
     let mut all = Vec::new();
     for (name, hello) in join_all(asked).await {
