@@ -98,6 +98,8 @@ const EXAMPLES: &[&str] = &[
     "group pause web",
     "group resume web",
     "group free web",
+    "group watch cattle.json",
+    "group update cattle2.json",
     "rollout status web",
     "rollout pause web",
     "rollout resume web",

@@ -239,7 +239,7 @@ pub(crate) enum Verb {
     Schema(schema::SchemaVerb),
     /// Adopt or destroy stray instances, and resolve unanswered creations
     #[command(subcommand, visible_alias = "groups")]
-    Group(group::GroupVerb),
+    Group(original::group::GroupVerb),
     /// Replace, restart, drain or protect single members of a group
     ///
     /// A member is an instance that belongs to a group. Most subcommands ask the managers to act on a member,
@@ -449,7 +449,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Manager(verb) => manager::run(verb, &global).await,
         Verb::Plugin(verb) => plugin::run(verb, &global).await,
         Verb::Schema(verb) => interruptible(schema::run(verb, &global)).await,
-        Verb::Group(verb) => interruptible(group::run(verb, &global)).await,
+        Verb::Group(verb) => interruptible(original::group::run(verb, &global)).await,
         Verb::Instance(verb) => interruptible(instance::run(verb, &global)).await,
         Verb::Flavor(verb) => interruptible(flavor::run(verb, &global)).await,
         Verb::Local(args) => interruptible(local::run(args, &global)).await,

@@ -108,14 +108,9 @@ fn for_group_verb(verb: &str) -> Option<&'static str> {
         "rm" | "remove" | "delete" => {
             "`infrakit delete NAME` destroys a group's instances; with --orphan, they keep running"
         }
-        "watch" => {
-            "to start managing a group, use `infrakit apply FILE`; for a live view, use `infrakit watch NAME`"
-        }
         "unwatch" => "to stop managing a group and keep its instances, use `infrakit delete NAME --orphan`",
-        "update" => {
-            "to update a group, use `infrakit apply FILE`; `infrakit plan FILE` shows the changes first"
-        }
-        "stop" => "to stop an update in progress, use `infrakit rollout pause NAME`",
+        "describe-update" => "to preview an update, use `infrakit plan FILE`",
+        "stop" | "stop-update" => "to stop an update in progress, use `infrakit rollout pause NAME`",
         _ => return None,
     })
 }
@@ -171,9 +166,8 @@ mod tests {
     #[test]
     fn names_of_dockers_infrakit_lead_to_their_replacements() {
         for (words, tip) in [
-            (&["group", "watch", "web.json"][..], "`infrakit apply FILE`"),
-            (&["group", "unwatch", "web"], "`infrakit delete NAME --orphan`"),
-            (&["group", "update", "web.json"], "`infrakit plan FILE`"),
+            (&["group", "unwatch", "web"][..], "`infrakit delete NAME --orphan`"),
+            (&["group", "describe-update", "web.json"], "`infrakit plan FILE`"),
             (&["group", "stop", "web"], "`infrakit rollout pause NAME`"),
             (&["instance-file", "describe"], "`infrakit plugin start file:instance-file`"),
             (&["infrakit-flavor-vanilla"], "`infrakit plugin start vanilla:flavor-vanilla`"),

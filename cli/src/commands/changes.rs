@@ -41,7 +41,7 @@ pub(crate) use deadline::Deadline;
 pub(crate) use declared::{Declared, Named};
 pub(crate) use names::{Target, group_name, is_object, key};
 pub(crate) use request::{DryRun, Wait, about, briefly};
-pub(crate) use wait_group::{wait_for_rollout, wait_until_destroyed};
+pub(crate) use wait_group::{wait_for, wait_for_rollout, wait_until_destroyed};
 
 #[derive(Args)]
 pub(crate) struct PlanArgs {

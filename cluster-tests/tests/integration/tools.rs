@@ -435,6 +435,58 @@ async fn the_lines_of_old_scripts_drive_a_cluster_and_its_plugins() {
     until("it is destroyed", async || gone().await?.groups.is_empty().then_some(())).await;
 }
 
+/// Writes the spec of the group `cattle` in the format of Docker's InfraKit, and returns the file's path.
+fn cattle_file(cluster: &Cluster, size: u32, image: &str) -> String {
+    let path = cluster.path().join(format!("cattle-{size}-{image}.json"));
+    let spec = json!({"ID": "cattle", "Properties": properties(size, image)});
+    std::fs::write(&path, spec.to_string()).expect("the file is writable");
+    path.display().to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_watch_only_creates_a_group_and_group_update_only_changes_one() {
+    let cluster = Cluster::of(1).await;
+    let first = cattle_file(&cluster, 2, "v1");
+    let second = cattle_file(&cluster, 3, "v2");
+    let (_, error) = cluster.expect(4, &format!("group update {first}"));
+    assert!(error.contains("group `cattle` is not being watched"), "{error}");
+    assert_eq!(cluster.expect(0, &format!("group watch {first}")).0, "watching cattle\n");
+    let watched = cluster.settles("cattle", 2).await;
+
+    let (_, error) = cluster.expect(5, &format!("group watch {second}"));
+    assert!(error.contains("already watching group `cattle`"), "{error}");
+    cluster.expect(64, &format!("group update {second} --timeout soon"));
+    assert_eq!(cluster.describe("cattle").await.expect("the group").revision, watched.revision);
+
+    // The second update changes nothing.
+    for _ in 0..2 {
+        assert_eq!(cluster.expect(0, &format!("group update {second}")).0, "update cattle completed\n");
+        let updated = cluster.describe("cattle").await.expect("the group");
+        assert_eq!((updated.revision, updated.updated, updated.ready), (watched.revision + 1, 3, 3));
+    }
+
+    cluster.expect(0, "group free cattle --yes");
+    until("the group is released", async || cluster.describe("cattle").await.is_none().then_some(())).await;
+    assert_eq!(cluster.expect(0, &format!("group watch {second}")).0, "watching cattle\n");
+    cluster.settles("cattle", 3).await;
+
+    cluster.expect(0, "pause cattle");
+    assert_eq!(cluster.expect(1, &format!("group update {first}")).0, "", "the update has not completed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_watch_takes_a_file_with_exactly_one_group() {
+    let cluster = Cluster::of(1).await;
+    let (_, error) = cluster.expect(65, "group watch web");
+    assert!(error.contains("`infrakit watch web`"), "{error}");
+    let web = group("web", 1, "v1");
+    let both = format!("{web}---\n{}", group("db", 1, "v1"));
+    let refused = cluster.run(&["group", "watch", "-"], both.as_bytes());
+    assert_eq!(refused.status.code(), Some(65), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("exactly one group"), "{refused:?}");
+    assert_eq!(cluster.run(&["group", "watch", "-"], web.as_bytes()).stdout, b"watching web\n");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_is_said_in_the_words_of_the_protocol_and_changes_nothing() {
     let cluster = Cluster::of(1).await;

@@ -106,6 +106,15 @@ impl Declared {
         request::apply(client, &asked).await.map(drop).map_err(|it| self.placed(it))
     }
 
+    /// Applies the specs if each object has this revision, which is 0 for a new object. Prints only their warnings.
+    pub(crate) async fn commit_if_revision(
+        &self,
+        client: &Client,
+        revision: u64,
+    ) -> Result<pb::ObjectsApplied, Failure> {
+        send(client, self, &self.request(false, Some(revision))).await
+    }
+
     /// Applies the specs, and prints only their warnings.
     pub(crate) async fn commit(&self, client: &Client, allow_data_loss: bool) -> Result<(), Failure> {
         send(client, self, &pb::ApplyObjectsRequest { allow_data_loss, ..self.request(false, None) })
