@@ -222,6 +222,7 @@ impl Declared {
         for spec in self.objects.iter().filter(|it| is_cluster(&it.key)) {
             let mut file = ClusterFile::new(&self.cluster_path, spec)?;
             file.check_policies()?;
+            file.check_available_keys()?;
             // The output of `cluster render` has the manifests in its groups.
             if file.cluster.groups.is_empty() {
                 file.read_manifests()?;

@@ -17,9 +17,18 @@ const MAX_KEY_BYTES: usize = 8 << 10;
 impl ClusterFile {
     /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions.
     pub(crate) fn authorized_keys(&self) -> Result<String, Failure> {
+        self.read_keys(|_| true)
+    }
+
+    /// Fails like [`Self::authorized_keys`], but skips the files that do not exist. A pipeline may validate without the users' keys.
+    pub(crate) fn check_available_keys(&self) -> Result<(), Failure> {
+        self.read_keys(|entry| is_key_text(entry) || self.local_path(entry).exists()).map(drop)
+    }
+
+    fn read_keys(&self, is_selected: impl Fn(&str) -> bool) -> Result<String, Failure> {
         let entries = &self.cluster.access.ssh_keys;
         let mut lines = Vec::new();
-        for (at, entry) in entries.iter().enumerate() {
+        for (at, entry) in entries.iter().enumerate().filter(|(_, entry)| is_selected(entry)) {
             let field =
                 if entries.len() > 1 { format!("Access.SSHKey[{at}]") } else { "Access.SSHKey".to_owned() };
             for line in self.read_entry(&field, entry)?.iter().map(ToString::to_string) {

@@ -78,6 +78,28 @@ fn validation_without_a_provider_notices_a_mistyped_policy() {
 }
 
 #[tokio::test]
+async fn validation_refuses_the_keys_that_a_creation_refuses_except_for_a_missing_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("key.pub");
+    let (start, _) = FILE.split_once("{SSHKey").unwrap();
+    let validate = |text: &str| {
+        let declared = Declared::in_texts(&[("f".to_owned(), text.into())], &Reading::default());
+        declared.and_then(|it| it.check_cluster()).map_err(|it| it.what)
+    };
+    let key = spi::ssh_keys::PublicKey::ed25519([1; 32]).to_string();
+    let text = format!("{start}{{SSHKey: {}}}", serde_json::json!([key, path]));
+    assert_eq!(validate(&text), Ok(()));
+    std::fs::write(&path, &key).unwrap();
+    assert_eq!(validate(&text), Ok(()));
+    for content in ["-----BEGIN OPENSSH PRIVATE KEY-----\nb3Bl", &key[..60]] {
+        std::fs::write(&path, content).unwrap();
+        assert_eq!(validate(&text), Err(expand(&text).await.unwrap_err()));
+    }
+    let cut_off = format!("{start}{{SSHKey: {}}}", &key[..60]);
+    assert_eq!(validate(&cut_off), Err(expand(&cut_off).await.unwrap_err()));
+}
+
+#[tokio::test]
 async fn a_warning_names_the_field_and_the_group_instead_of_a_line_of_the_expanded_text() {
     let text =
         FILE.replace("{Size: 2}", r#"{Size: 2, Labels: {tier: "${TIER}"}, Properties: {image: "${IMAGE}"}}"#);
