@@ -186,6 +186,21 @@ def test_the_state_is_whole_and_the_unchanged_file_replaces_nothing(front, runni
     assert not server_changes(front)
 
 
+def test_the_doctor_names_the_machines_whose_host_key_is_unknown(running):
+    def unverified():
+        findings = json.loads(running.run("-o", "json", "doctor", code=None))["items"]
+        return [it for it in findings if "SSH host key" in it["what"]]
+
+    with running.manager():
+        until("the servers are listed", lambda: running.json("group", "describe", "prod-general")["observedAt"])
+        # The release has stored the key of the seed, and has never connected to the worker.
+        [finding] = unverified()
+        assert finding["what"].startswith("group `prod-general`") and finding["what"].endswith("instances: 2")
+        assert "infrakit cluster trust" in finding["remedy"]
+        running.run("cluster", "trust", "prod.yaml", "2=SHA256:" + "A" * 43)
+        assert unverified() == []
+
+
 def test_the_saved_plan_grows_the_pool(running):
     with running.manager():
         running.run("apply", "--plan", "grow.plan")

@@ -1,15 +1,19 @@
-//! `infrakit doctor`: prints the managers' diagnosis, and checks the plugins on this machine.
+//! `infrakit doctor`: prints the managers' diagnosis, and checks the plugins and the SSH host keys on this machine.
 
 use std::time::Duration;
 
-use api::Code;
 use api::proto::{DiagnoseRequest, Finding};
+use api::{Client, Code};
 use diagnosis::doctor::finding::{self, bad, good, of_plugin, warning};
 use diagnosis::doctor::{CALL_TIMEOUT, diagnose};
 use kit::escape;
+use model::problem::excerpt;
+use model::tags;
 use serde_json::{Value, json};
-use spi::Directory;
+use spi::{Directory, Location};
 
+use super::cluster_access::members;
+use super::cluster_spec::update::stored;
 use super::{client, has_local_plugins, means_cluster_plugins, plugins_dir};
 use crate::global::Global;
 use crate::output;
@@ -62,10 +66,43 @@ async fn cluster(global: &Global, with_plugins: bool) -> Result<Vec<Finding>, Fa
         match patient.call(async |c| c.diagnostics().diagnose(request).await).await {
             // The manager that answered is cut off from the leader.
             Err(error) if error.code == Code::Conflict => {}
-            other => return Ok(other?.findings),
+            other => {
+                let mut findings = other?.findings;
+                findings.extend(host_keys(&client).await.unwrap_or_else(|failure| {
+                    let what = format!("cannot check the SSH host keys: {}", failure.what);
+                    vec![warning(what, failure.remedy)]
+                }));
+                return Ok(findings);
+            }
         }
     }
     Ok(diagnose(&client, &status, with_plugins).await)
+}
+
+/// The managers cannot check this, because the keys of machines from 0.5.0 are stored on the user's computer.
+async fn host_keys(client: &Client) -> Result<Vec<Finding>, Failure> {
+    let mut findings = Vec::new();
+    for object in diagnosis::reads::objects(client, "cluster").await? {
+        let (file, _) = stored(client, object.name.trim_start_matches("cluster/")).await?;
+        let logins = file.logins_with(Vec::new());
+        for group in &file.cluster.groups {
+            let mut machines = members::of_group(client, group.as_str()).await?;
+            // A machine that the leader has not listed yet has neither addresses nor tags.
+            machines.retain(|it| !Location::of(it).addresses.is_empty());
+            machines.retain(|it| !it.tags.contains_key(tags::HOST_KEY) && !logins.knows_host_key(it));
+            if machines.is_empty() {
+                continue;
+            }
+            let ids = excerpt(&Vec::from_iter(machines.iter().map(|it| it.id.as_str())).join(", "));
+            findings.push(warning(
+                format!(
+                    "group `{group}`: this computer has no verified SSH host key of these instances: {ids}"
+                ),
+                "verify each fingerprint, and run `infrakit cluster trust FILE INSTANCE=FINGERPRINT`",
+            ));
+        }
+    }
+    Ok(findings)
 }
 
 async fn plugins(global: &Global, findings: &mut Vec<Finding>) {
