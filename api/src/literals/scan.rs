@@ -1,5 +1,6 @@
 //! The places of credentials in a text: a script, a URL, a manifest or a message. Each search takes linear time.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use model::redaction::HIDDEN;
@@ -28,6 +29,20 @@ const NAME_ENDINGS: [&str; 15] = [
 ];
 /// After these, the rest of a URL is a credential.
 const WEBHOOK_HOSTS: [&str; 3] = ["hooks.slack.com/", "discord.com/api/webhooks/", ".webhook.office.com/"];
+/// The settings that the built-in cloud controllers and storage drivers get through Secrets. If they counted as credentials, no
+/// viewer could plan the file of such a cluster.
+const CLOUD_SETTINGS: [&str; 10] = [
+    "AWS_REGION",
+    "ENABLE_METRICS",
+    "HCLOUD_LOAD_BALANCERS_DISABLE_PRIVATE_INGRESS",
+    "HCLOUD_LOAD_BALANCERS_LOCATION",
+    "HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP",
+    "HCLOUD_METRICS_ENABLED",
+    "HCLOUD_NETWORK",
+    "HCLOUD_NETWORK_ROUTES_ENABLED",
+    "HCLOUD_VOLUME_DEFAULT_LOCATION",
+    "HCLOUD_VOLUME_EXTRA_LABELS",
+];
 /// How a value begins that is computed, or that is hidden already.
 const NO_VALUES: [&str; 7] = ["${", "$(", "{{", "`", "…", "[secret", HIDDEN];
 
@@ -244,7 +259,7 @@ fn data_fields(document: &str) -> Vec<Range<usize>> {
         let Range { start, end } = block(document, colon + 1);
         done = end;
         let data = document[start..end].trim_start();
-        if !is_masked(data) && !has_only_references(data) {
+        if !is_masked(data) && !has_only_references(data) && !has_only_cloud_settings(data) {
             found.push(end - data.len()..end);
         }
     }
@@ -257,4 +272,10 @@ fn has_only_references(map: &str) -> bool {
     let mut words = plain.split(|it: char| it.is_whitespace() || "{},".contains(it));
     let is_reference = |word: &str| word.find(secret::SCHEME).is_some_and(|at| !is_data(&word[at..]));
     words.all(|it| it.is_empty() || it.ends_with(':') || is_reference(it))
+}
+
+/// Whether each entry of a map in JSON is one of the [`CLOUD_SETTINGS`] or a placeholder.
+fn has_only_cloud_settings(map: &str) -> bool {
+    let Ok(entries) = serde_json::from_str::<BTreeMap<String, String>>(map) else { return false };
+    entries.iter().all(|(name, value)| CLOUD_SETTINGS.contains(&name.as_str()) || !is_data(value))
 }

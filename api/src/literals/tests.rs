@@ -45,6 +45,7 @@ fn a_credential_is_found_in_a_script_or_a_manifest() {
         "env:\n- name: API_TOKEN\n  value: <a>\n- name: USER\n  value: b\n",
         "kind: Secret\nstringData:\n  <a: b\n\n  c: |\n    d>\ntype: Opaque\n---\nkind: ConfigMap\ndata: {e: f}\n",
         r#"{"kind":"Secret","data":<{"a":"eA=="}}>"#,
+        "kind: Secret\nstringData: <{\"AWS_REGION\":\"a\",\"b\":\"c\"}>\n",
         "-----BEGIN EC PRIVATE KEY-----<\na\n>-----END EC PRIVATE KEY-----\nb\n-----BEGIN PRIVATE KEY-----<\nc\n>-----END PRIVATE KEY-----",
     ] {
         check(json!({"Init": [text]}));
@@ -59,6 +60,7 @@ fn references_and_ordinary_text_stay() {
         "echo infrakit://join-token | tee token",
         "volumes:\n- secret:\n    secretName: a\n- secret: {secretName: b}\nautomountServiceAccountToken: false\n",
         "kind: Secret\nstringData: {\"token\":\"secret://a\",\"b\": \"secret://b\"}\n",
+        "kind: Secret\nstringData: {\"AWS_REGION\":\"a\",\"b\":\"secret://b\"}\n",
         "kind: SecretStore\ndata: {a: b}",
         "é=\u{a0}… password",
     ] {
