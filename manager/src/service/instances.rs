@@ -5,6 +5,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use model::tags::{self, Tags};
 use model::{Description, GroupId, InstanceRef, Opaque, PluginName, Role};
 
+use super::changes::masks;
 use super::leftovers::Leftovers;
 use super::{Service, queue};
 
@@ -51,7 +52,10 @@ impl Service {
         let listings = stream::iter(pending).buffered(MAX_CONCURRENT_LISTINGS).collect::<Vec<_>>().await;
         for (plugin, listing) in plugins.iter().zip(listings) {
             match listing {
-                Ok(all) => {
+                Ok(mut all) => {
+                    for instance in &mut all {
+                        masks::hide_hash_in_tags(&state, role, &mut instance.tags);
+                    }
                     let is_visible =
                         |it: &Description| role >= Role::Admin || it.tags.contains_key(tags::GROUP);
                     let matches = |it: &Description| {
@@ -81,11 +85,12 @@ impl Service {
             Error::new(Code::PluginUnavailable, format!("plugin `{plugin}` cannot list its instances"))
                 .cause(error.message)
         })?;
-        let found = listed.into_iter().find(|it| it.id == member.id).ok_or_else(|| {
+        let mut found = listed.into_iter().find(|it| it.id == member.id).ok_or_else(|| {
             Error::new(Code::NotFound, format!("plugin `{plugin}` has no instance `{}`", member.id)).remedy(
                 format!("run `infrakit why {group}` to see how the managers handle the missing instance"),
             )
         })?;
+        masks::hide_hash_in_tags(&self.replica.published().state, role, &mut found.tags);
         Ok(self.shown(plugin, found, role))
     }
 

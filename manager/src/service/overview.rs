@@ -24,7 +24,8 @@ use model::{GroupId, ObjectKey};
 use tonic::{Request, Response, Status};
 
 use super::answers::no_group;
-use super::{Answered, Service, object};
+use super::changes::masks;
+use super::{Answered, Service, object, role};
 use board::BoardBuilder;
 use feed::Triggers;
 use members::MembersBuilder;
@@ -64,6 +65,7 @@ impl Overviews for Service {
         &self,
         request: Request<pb::GroupOverviewRequest>,
     ) -> Answered<Self::WatchGroupStream> {
+        let role = role(&request);
         let request = request.into_inner();
         check_limit(request.limit)?;
         self.read().await?;
@@ -87,7 +89,13 @@ impl Overviews for Service {
             Ok(builder.build(&service, group, owner, route, service.overviews.history.of(&id)))
         });
         let service = self.clone();
-        Ok(Response::new(Box::pin(feed::views(members, move |members| members.view(&service, &request)))))
+        Ok(Response::new(Box::pin(feed::views(members, move |members| {
+            let mut overview = members.view(&service, &request);
+            if let Some(group) = &mut overview.group {
+                masks::hide_hash(&service.replica.published().state, role, &mut group.config_hash);
+            }
+            overview
+        }))))
     }
 
     async fn describe_autoscaler(

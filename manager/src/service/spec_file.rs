@@ -23,7 +23,7 @@ const MAX_PROBLEMS_IN_ERROR: usize = 10;
 const MAX_DIFF_BYTES: usize = 8 << 20;
 /// A group's spec has two sets of properties, and its other fields.
 const MAX_MASKED_BYTES: usize = 3 * model::GroupSpec::LARGEST;
-/// Each mask lets the caller test one guess.
+/// Bounds the work of one call.
 const MAX_MASKED_LITERALS: usize = 500;
 /// After this, a diff is completed coarsely.
 const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
@@ -31,7 +31,8 @@ const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 #[tonic::async_trait]
 impl SpecFiles for Service {
     async fn plan(&self, request: Request<pb::PlanSpecFileRequest>) -> Answered<pb::SpecFilePlan> {
-        let asks_plugins = role(&request) >= Role::Operator;
+        let role = role(&request);
+        let asks_plugins = role >= Role::Operator;
         let pb::PlanSpecFileRequest { text, allow_missing_plugins, apply_set, prune } = request.into_inner();
         let rejected = |problems| Ok(Response::new(pb::SpecFilePlan { problems, ..Default::default() }));
         let draft = match parse(text, self.about.plugin_schemas).await? {
@@ -50,7 +51,8 @@ impl SpecFiles for Service {
         let pinned = pin(request, &plan);
         let (state, plan_digest) = (self.replica.published().state, digest(&pinned, &plan));
         let groups = plan.groups.unwrap_or_default().planned;
-        let diffs = tokio::task::spawn_blocking(move || diffs(&state, pinned)).await.unwrap_or_default();
+        let diffs =
+            tokio::task::spawn_blocking(move || diffs(&state, pinned, role)).await.unwrap_or_default();
         Ok(Response::new(pb::SpecFilePlan {
             problems: Vec::new(),
             warnings: draft.warnings.list.iter().map(problem).collect(),
@@ -110,6 +112,7 @@ impl SpecFiles for Service {
     }
 
     async fn mask(&self, request: Request<pb::MaskRequest>) -> Answered<pb::JsonDocument> {
+        let role = role(&request);
         let json = request.into_inner().json;
         let invalid = |cause: String| Error::new(Code::Invalid, "cannot read the spec").cause(cause);
         if json.len() > MAX_MASKED_BYTES {
@@ -123,6 +126,9 @@ impl SpecFiles for Service {
             count += 1;
             None
         });
+        if count > 0 && role < Role::Operator {
+            return Err(masks::cannot_compare("the spec").into());
+        }
         if count > MAX_MASKED_LITERALS {
             return Err(invalid(format!(
                 "it has more than the limit of {MAX_MASKED_LITERALS} literal credentials"
@@ -242,13 +248,16 @@ fn stored(state: &State, name: &str) -> Result<(u64, Value), Error> {
     documents::stored(state, &key).map(|(revision, it)| (revision.0, it)).ok_or_else(missing)
 }
 
-fn diffs(state: &State, request: pb::ApplyObjectsRequest) -> Vec<pb::SpecDiff> {
+fn diffs(state: &State, request: pb::ApplyObjectsRequest, role: Role) -> Vec<pb::SpecDiff> {
     let groups = request.commit.into_iter().flat_map(|it| it.items).filter_map(|it| it.spec);
     let groups = groups.map(|it| (format!("group/{}", it.id), api::written_spec(it)));
     let objects = request.objects.iter().map(|it| (it.name.clone(), api::object_document(it)));
     let mut bytes = 0;
     let compare = |(name, mut after): (String, Value)| {
-        masks::hide(state, &mut after);
+        // This is a viewer's own text. A mask for a guess in any field, such as a logical ID, could be compared with the stored masks.
+        if role >= Role::Operator {
+            masks::hide(state, &mut after);
+        }
         let (from, before) = stored(state, &name).ok().unzip();
         let diff = match bytes > MAX_DIFF_BYTES && before.as_ref() != Some(&after) {
             true => format!("(omitted: the diffs exceed the limit of {} MiB)\n", MAX_DIFF_BYTES >> 20),

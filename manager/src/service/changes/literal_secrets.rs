@@ -57,7 +57,7 @@ impl<'a> LiteralSecrets<'a> {
 }
 
 /// A later check refuses what is too large or no JSON.
-fn parsed(json: &str) -> Value {
+pub(super) fn parsed(json: &str) -> Value {
     if json.len() > 2 * model::GroupSpec::LARGEST {
         return Value::Null;
     }

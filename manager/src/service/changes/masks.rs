@@ -1,32 +1,81 @@
 //! Hides the literal credentials of the specs that a caller reads, and puts them back into the specs that a caller sends.
+//!
+//! A viewer must not be able to test a guess of a credential. So a viewer's literals are refused before anything is compared, and a
+//! viewer gets no hash of a template that has no key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::literals::{self, Literal, LiteralKind, masks_in};
 use api::{Code, Error};
-use model::{GroupSpec, GroupState, ObjectKey, Opaque, State};
+use model::tags::{self, Tags};
+use model::{GroupSpec, GroupState, ObjectKey, Opaque, Role, State};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::literal_secrets::LiteralSecrets;
+use super::literal_secrets::{LiteralSecrets, parsed};
 use super::set::ChangeSet;
 
 /// A leader of an earlier release would store a mask in place of the credential.
 const MIN_LEVEL: u32 = 5;
 /// One short mask can stand for a long value many times.
 const MAX_RESTORED_BYTES: usize = 4 * GroupSpec::LARGEST;
+const MASKED_HASH_SUFFIX: &str = "-masked";
+/// The start of [`tags::CONFIG_HASH`], and of the names that Docker's InfraKit has used for that tag.
+const HASH_TAG_PREFIX: &str = "infrakit.config";
 
-/// Equal literals have equal masks, so a diff shows which of them has changed.
-fn mask(state: &State, literal: Literal<'_>) -> String {
+/// Equal texts of different subjects have different digests.
+enum Subject {
+    Text = 0,
+    Number = 1,
+    TemplateHash = 2,
+}
+
+fn keyed_digest(state: &State, subject: Subject, text: &str) -> u64 {
     // Unlike the CA, the backup key never changes, so a spec that was saved with its masks can still be applied.
     let stable = state.backup_key.as_ref().map(|it| &it.key);
     let key = stable.or(state.authorities.as_ref().map(|it| &it.signing.key));
-    let is_number = [u8::from(literal.kind == LiteralKind::Number)];
     let mut digest = Sha256::new_with_prefix("infrakit mask\0");
-    for part in [key.map_or(&[][..], |it| it.expose()), &is_number[..], literal.parts().1.as_bytes()] {
+    for part in [key.map_or(&[][..], |it| it.expose()), &[subject as u8][..], text.as_bytes()] {
         digest.update(Sha256::digest(part));
     }
-    literal.masked(digest.finalize().iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
+    digest.finalize().iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+}
+
+/// Equal literals have equal masks, so a diff shows which of them has changed.
+fn mask(state: &State, literal: Literal<'_>) -> String {
+    let subject = if literal.kind == LiteralKind::Number { Subject::Number } else { Subject::Text };
+    literal.masked(keyed_digest(state, subject, literal.parts().1))
+}
+
+/// A viewer can read the rest of a template, and could test guesses of its literals against its hash. Equal hashes stay equal.
+pub(crate) fn hide_hash(state: &State, role: Role, hash: &mut String) {
+    // The leader has already masked the hashes in a reply that another manager forwards.
+    if role < Role::Operator && state.level >= MIN_LEVEL && !hash.ends_with(MASKED_HASH_SUFFIX) {
+        *hash = format!("{:016x}{MASKED_HASH_SUFFIX}", keyed_digest(state, Subject::TemplateHash, hash));
+    }
+}
+
+/// [`hide_hash`] for the tags of an instance.
+pub(crate) fn hide_hash_in_tags(state: &State, role: Role, tags: &mut Tags) {
+    for (key, value) in tags {
+        if key.starts_with(HASH_TAG_PREFIX) && *value != tags::BOOTSTRAP {
+            hide_hash(state, role, value);
+        }
+    }
+}
+
+/// The error for a viewer who has sent a literal. It depends on nothing that is stored.
+pub(crate) fn cannot_compare(subject: &str) -> Error {
+    Error::new(Code::Forbidden, format!("{subject} has a literal credential, which a viewer cannot compare"))
+        .cause("the result would confirm a guess of the stored credential")
+        .remedy("write `secret://NAME` or the mask from `infrakit get --spec` in its place, or log in as an operator")
+}
+
+/// For a viewer. Call it before anything is restored or compared.
+pub(super) fn refuse_literals(set: &mut ChangeSet) -> Result<(), Error> {
+    set.rewrite_json(|key, json| {
+        if literals::has_any(&parsed(json)) { Err(cannot_compare(&key.path())) } else { Ok(None) }
+    })
 }
 
 /// Makes a spec, or a part of it, fit for every reader. Returns whether that has changed it.
