@@ -27,7 +27,7 @@ mod proto {
 pub use error::Error;
 pub use identity::Identity;
 pub use membership::MemberStatus;
-pub use network::joining::{Application, JoinHandler, Joined, PeerIdentity};
+pub use network::joining::{Application, JoinError, JoinHandler, Joined, PeerIdentity};
 pub use network::line::{Broken, Dial, Line, line};
 pub use network::peers::join;
 pub use network::wire::SERVICE;

@@ -8,8 +8,8 @@ use manager::{Clock, Statuses};
 use model::command::Manager;
 use model::{ClusterId, LogId, NodeId, State, Term, Timestamp};
 use raft::{
-    Application, Disk, Identity, JoinHandler, Joined, MemoryDisk, PeerIdentity, Profile, Published, Replica,
-    Role, Sync,
+    Application, Disk, Identity, JoinError, JoinHandler, Joined, MemoryDisk, PeerIdentity, Profile,
+    Published, Replica, Role, Sync,
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -54,8 +54,8 @@ pub(crate) struct Cluster {
 pub(crate) struct NobodyJoins;
 
 impl JoinHandler for NobodyJoins {
-    fn join(&self, _: Application, _: PeerIdentity) -> BoxFuture<'_, Result<Joined, (String, bool)>> {
-        async { Err(("nobody joins here".into(), true)) }.boxed()
+    fn join(&self, _: Application, _: PeerIdentity) -> BoxFuture<'_, Result<Joined, JoinError>> {
+        async { Err(JoinError::Refused("nobody joins here".into())) }.boxed()
     }
 }
 

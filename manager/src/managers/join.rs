@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::{BadCertificate, CertificateRequest, Credentials, JoinToken, tls};
 use hyper_util::rt::TokioIo;
 use model::command::Manager;
-use raft::{Application, Identity, Joined};
+use raft::{Application, Identity, JoinError, Joined};
 use rustls::ClientConfig;
 use tokio::time::Instant;
 use tonic::Status;
@@ -102,7 +102,7 @@ impl Candidate {
     }
 
     fn refused(&self, address: &str, status: &Status) -> Error {
-        let remedy = if api::is_unauthenticated(status) || status.message().contains("token") {
+        let remedy = if matches!(join_error(status), JoinError::BadToken(_)) {
             "pass --token with a token from `infrakit token create --role manager`; nothing was changed"
         } else {
             "choose another --name or address, or an empty --data-dir; nothing was changed"
@@ -115,14 +115,32 @@ impl Candidate {
     }
 }
 
+/// Classifies a failed request to join. Managers of 0.5.0 report a bad token like any other refusal.
+pub(crate) fn join_error(status: &Status) -> JoinError {
+    use tonic::Code::{AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied};
+    let why = status.message().to_owned();
+    match status.code() {
+        _ if api::is_unauthenticated(status) => JoinError::BadToken(why),
+        PermissionDenied => JoinError::BadToken(why),
+        FailedPrecondition | InvalidArgument | AlreadyExists => JoinError::Refused(why),
+        _ => JoinError::Temporary(why),
+    }
+}
+
 /// Whether a retry is pointless.
-pub(crate) fn is_final(status: &Status) -> bool {
-    let refused = matches!(
-        status.code(),
-        tonic::Code::FailedPrecondition
-            | tonic::Code::InvalidArgument
-            | tonic::Code::AlreadyExists
-            | tonic::Code::PermissionDenied
-    );
-    refused || api::is_unauthenticated(status)
+fn is_final(status: &Status) -> bool {
+    !matches!(join_error(status), JoinError::Temporary(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_class_of_a_failed_join_survives_the_wire_whatever_its_message_says() {
+        for class in [JoinError::Temporary, JoinError::BadToken, JoinError::Refused] {
+            let error = class("a message about a token".to_owned());
+            assert_eq!(join_error(&error.clone().into()), error);
+        }
+    }
 }

@@ -22,15 +22,15 @@ use model::command::{Manager, MemberRole};
 use model::failpoints::{Protection, is_left_out};
 use model::membership::{MembershipView, Step};
 use model::quorum::Unsafe;
-use model::{Actor, Answer, Change, Command, Millis, NodeId, RequestId, State, Term};
-use raft::{Application, Dial, JoinHandler, Joined, MemberStatus, PeerIdentity, Replica, Role};
+use model::{Actor, Answer, Change, Command, Millis, NodeId, Refusal, RequestId, State, Term};
+use raft::{Application, Dial, JoinError, JoinHandler, Joined, MemberStatus, PeerIdentity, Replica, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::managers::dial::Secure;
-use crate::managers::join::is_final;
+use crate::managers::join::join_error;
 use crate::managers::leadership::leads;
 use crate::pki::ca;
 use crate::reachability::{FRESH, is_fresh};
@@ -236,41 +236,40 @@ impl Members {
     }
 
     /// Admits a manager as a member, here or through the leader.
-    async fn admit(&self, mut application: Application) -> Result<Joined, (String, bool)> {
+    async fn admit(&self, mut application: Application) -> Result<Joined, JoinError> {
         let leader = match *self.role.borrow() {
             Role::Leader { .. } => None,
             Role::Other { leader: Some(leader), .. } => Some(leader),
             Role::Other { leader: None, .. } => {
-                return Err(("there is no leader at the moment".into(), false));
+                return Err(JoinError::Temporary("there is no leader at the moment".into()));
             }
         };
         if let Some(leader) = leader {
             let address = self
                 .replica
                 .address_of(leader)
-                .ok_or(("the leader's address is not known".to_owned(), false))?;
-            let line = self.dial.dial(&address).map_err(|why| (why, false))?;
+                .ok_or_else(|| JoinError::Temporary("the leader's address is not known".into()))?;
+            let line = self.dial.dial(&address).map_err(JoinError::Temporary)?;
             let forwarded = raft::join(line, &application, Duration::from_secs(5)).await;
-            return forwarded.map_err(|status| (status.message().to_owned(), is_final(&status)));
+            return forwarded.map_err(|status| join_error(&status));
         }
         let token = match application.token.take() {
             _ if application.vouched => None,
             Some(secret) => Some(api::token_id(secret.expose())),
-            None => return Err((NO_TOKEN.into(), true)),
+            None => return Err(JoinError::BadToken(NO_TOKEN.into())),
         };
         let manager = application.manager;
         if let Role::Leader { term } = *self.role.borrow()
             && !self.replica.holds_lease(term)
         {
             // What is proposed now would be written, and perhaps never agreed to.
-            return Err((
+            return Err(JoinError::Temporary(
                 "the leader is currently not in contact with a majority of the managers".into(),
-                false,
             ));
         }
         let known = self.replica.published().state;
         if known.cluster.is_none() {
-            return Err(("the first manager is still bootstrapping the cluster".into(), false));
+            return Err(JoinError::Temporary("the first manager is still bootstrapping the cluster".into()));
         }
         if let Some((node, _)) =
             known.managers.iter().find(|(_, known)| application.vouched && **known == manager)
@@ -282,10 +281,19 @@ impl Members {
         self.has_moved(&manager).await?;
         if let Some(token) = &token {
             // An invalid token causes no write.
-            let state =
-                self.replica.state_for_token(token).await.map_err(|error| (error.to_string(), false))?;
+            let state = self
+                .replica
+                .state_for_token(token)
+                .await
+                .map_err(|error| JoinError::Temporary(error.to_string()))?;
             let admitted = state.admits(token, &manager.newcomer());
-            admitted.map_err(|why| (why.to_string(), !why.may_pass_later()))?;
+            admitted.map_err(|why| {
+                if why.may_pass_later() {
+                    JoinError::Temporary(why.to_string())
+                } else {
+                    JoinError::BadToken(why.to_string())
+                }
+            })?;
         }
         let command = Command {
             // The storage id makes a repeated join harmless, so each gets a new request id.
@@ -296,15 +304,16 @@ impl Members {
         };
         match self.replica.propose(&command, None).await {
             Ok(Answer::Joined(node)) => self.welcome(node, &application.csr),
-            Ok(Answer::Refused(why)) => Err((why.to_string(), true)),
-            Ok(other) => Err((format!("unexpected response (a bug): {other:?}"), false)),
-            Err(error) => Err((error.to_string(), false)),
+            Ok(Answer::Refused(why @ Refusal::Token(_))) => Err(JoinError::BadToken(why.to_string())),
+            Ok(Answer::Refused(why)) => Err(JoinError::Refused(why.to_string())),
+            Ok(other) => Err(JoinError::Temporary(format!("unexpected response (a bug): {other:?}"))),
+            Err(error) => Err(JoinError::Temporary(error.to_string())),
         }
     }
 
     /// Whether a member that is to have another address is gone from its old one: otherwise somebody runs a copy of its
     /// disk.
-    async fn has_moved(&self, manager: &Manager) -> Result<(), (String, bool)> {
+    async fn has_moved(&self, manager: &Manager) -> Result<(), JoinError> {
         if is_left_out(Protection::OneOfCopies) {
             return Ok(());
         }
@@ -329,14 +338,17 @@ impl Members {
                     "two managers are running with the same identity; one uses a copy of the other's data \
                      directory"
                 );
-                Err((format!("manager `{}` is already running at {}", known.name, known.address), false))
+                Err(JoinError::Temporary(format!(
+                    "manager `{}` is already running at {}",
+                    known.name, known.address
+                )))
             }
             _ => Ok(()),
         }
     }
 
     /// The reply to a new member, with a certificate if it has requested one.
-    fn welcome(&self, node: NodeId, csr: &[u8]) -> Result<Joined, (String, bool)> {
+    fn welcome(&self, node: NodeId, csr: &[u8]) -> Result<Joined, JoinError> {
         let identity = self.replica.identity();
         let mut joined = Joined {
             cluster: identity.cluster.clone(),
@@ -352,10 +364,10 @@ impl Members {
         let known = state
             .authorities
             .as_ref()
-            .ok_or(("the cluster has no certificate authority yet".to_owned(), false))?;
+            .ok_or_else(|| JoinError::Temporary("the cluster has no certificate authority yet".into()))?;
         let lasts = Duration::from_millis(state.certificate_life().0);
         let signed = ca::sign(&known.signing, csr, &ca::subject(identity, node), lasts);
-        joined.certificate = signed.map_err(|error| (error.to_string(), true))?.into();
+        joined.certificate = signed.map_err(|error| JoinError::Refused(error.to_string()))?.into();
         joined.trusted = known.trusted().map(|it| it.to_vec().into()).collect();
         Ok(joined)
     }
@@ -404,11 +416,7 @@ fn list(nodes: &BTreeSet<NodeId>) -> String {
 }
 
 impl JoinHandler for Members {
-    fn join(
-        &self,
-        application: Application,
-        from: PeerIdentity,
-    ) -> BoxFuture<'_, Result<Joined, (String, bool)>> {
+    fn join(&self, application: Application, from: PeerIdentity) -> BoxFuture<'_, Result<Joined, JoinError>> {
         let vouched = self.is_vouched(&application, from);
         let joins = !self
             .replica
@@ -426,7 +434,7 @@ impl JoinHandler for Members {
                 if ahead > 0 { "ahead of" } else { "behind" }
             );
             // Another one's clock may agree.
-            return std::future::ready(Err((why, false))).boxed();
+            return std::future::ready(Err(JoinError::Temporary(why))).boxed();
         }
         self.admit(Application { vouched, ..application }).boxed()
     }

@@ -20,13 +20,32 @@ pub enum PeerIdentity {
 
 /// Handles requests to join; the owner of the replica decides about its members.
 pub trait JoinHandler: Send + Sync + 'static {
-    /// Admits a manager as a member, here or through the leader. The flag of the error says whether a retry
-    /// is pointless.
-    fn join(
-        &self,
-        application: Application,
-        from: PeerIdentity,
-    ) -> BoxFuture<'_, Result<Joined, (String, bool)>>;
+    /// Admits a manager as a member, here or through the leader.
+    fn join(&self, application: Application, from: PeerIdentity) -> BoxFuture<'_, Result<Joined, JoinError>>;
+}
+
+/// Why a manager was not admitted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum JoinError {
+    /// A later attempt, or an attempt through another member, may succeed.
+    #[error("{0}")]
+    Temporary(String),
+    /// The token is missing or is not accepted.
+    #[error("{0}")]
+    BadToken(String),
+    /// A retry is pointless for another reason.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<JoinError> for tonic::Status {
+    fn from(error: JoinError) -> Self {
+        match error {
+            JoinError::Temporary(why) => Self::unavailable(why),
+            JoinError::BadToken(why) => Self::permission_denied(why),
+            JoinError::Refused(why) => Self::failed_precondition(why),
+        }
+    }
 }
 
 /// The request of a manager to join.

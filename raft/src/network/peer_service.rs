@@ -411,8 +411,7 @@ impl Peers for PeerService {
                 certificate: joined.certificate,
                 trusted: joined.trusted,
             })),
-            Err((why, true)) => Err(Status::failed_precondition(why)),
-            Err((why, false)) => Err(Status::unavailable(why)),
+            Err(error) => Err(error.into()),
         }
     }
 }

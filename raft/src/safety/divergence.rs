@@ -162,8 +162,8 @@ mod tests {
     use super::*;
     use crate::storage::store::{Batch, LOG, Store};
     use crate::{
-        Application, Dial, Disk, Identity, JoinHandler, Joined, Line, MemoryDisk, PeerIdentity, Profile,
-        Replica, Role, Sync,
+        Application, Dial, Disk, Identity, JoinError, JoinHandler, Joined, Line, MemoryDisk, PeerIdentity,
+        Profile, Replica, Role, Sync,
     };
 
     /// Past every certificate.
@@ -184,8 +184,8 @@ mod tests {
     struct NobodyJoins;
 
     impl JoinHandler for NobodyJoins {
-        fn join(&self, _: Application, _: PeerIdentity) -> BoxFuture<'_, Result<Joined, (String, bool)>> {
-            async { Err(("nobody joins here".into(), true)) }.boxed()
+        fn join(&self, _: Application, _: PeerIdentity) -> BoxFuture<'_, Result<Joined, JoinError>> {
+            async { Err(JoinError::Refused("nobody joins here".into())) }.boxed()
         }
     }
 

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use model::command::Manager;
-use raft::{Application, Dial, Joined, Role};
+use raft::{Application, Dial, JoinError, Joined, Role};
 use tokio::sync::watch;
 
 use super::{EVERY, Members};
-use crate::managers::join::is_final;
+use crate::managers::join::join_error;
 use crate::managers::outage::Outage;
 
 /// The longest pause between two announcements.
@@ -40,12 +40,12 @@ impl Members {
                         // A leader of an older version does not record what it does not know.
                         Ok(_) => {}
                         // What a member refuses at the moment, such as one that lags, the leader may accept.
-                        Err((error, true)) => tracing::warn!(
+                        Err(JoinError::BadToken(error) | JoinError::Refused(error)) => tracing::warn!(
                             error,
                             "cannot announce this manager to the cluster; other managers may keep using \
                              its previous address until this succeeds"
                         ),
-                        Err((error, false)) => tracing::debug!(
+                        Err(JoinError::Temporary(error)) => tracing::debug!(
                             error,
                             "this manager is not announced to the cluster yet; retrying"
                         ),
@@ -75,9 +75,9 @@ impl Members {
             let has_joined = self.replica.members().len() > 1 && !state.removed.contains_key(&self.me());
             if let Some(known) = state.managers.get(&self.me()).or(has_joined.then_some(me)) {
                 let current = as_recorded(me, known);
-                if let Err((error, _)) = self.announce_to_any(vouched_for(current)).await {
+                if let Err(error) = self.announce_to_any(vouched_for(current)).await {
                     tracing::debug!(
-                        error,
+                        %error,
                         "no leader is contacting this manager, and announcing its address failed"
                     );
                 }
@@ -88,7 +88,7 @@ impl Members {
 
     /// To the leader; without a known leader, to any member: the leader may still use the previous address of
     /// this manager.
-    async fn announce_to_any(&self, application: Application) -> Result<Joined, (String, bool)> {
+    async fn announce_to_any(&self, application: Application) -> Result<Joined, JoinError> {
         let mut last = self.admit(application.clone()).await;
         if !matches!(*self.role.borrow(), Role::Other { leader: None, .. }) {
             return last;
@@ -97,7 +97,7 @@ impl Members {
             let Ok(line) = self.dial.dial(&member.address) else { continue };
             match raft::join(line, &application, Duration::from_secs(2)).await {
                 Ok(joined) => return Ok(joined),
-                Err(status) => last = Err((status.message().to_owned(), is_final(&status))),
+                Err(status) => last = Err(join_error(&status)),
             }
         }
         last

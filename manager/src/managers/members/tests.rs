@@ -111,8 +111,8 @@ async fn a_stranger_needs_a_token_and_one_that_guesses_writes_nothing() {
         (None, PeerIdentity::Manager(NodeId(99))),
     ] {
         let asked = Application { vouched: true, ..application("two", token) };
-        let (why, is_final) = door.members.join(asked, from).await.expect_err("nobody knows it");
-        assert!(is_final, "{why}");
+        let error = door.members.join(asked, from).await.expect_err("nobody knows it");
+        assert!(matches!(error, JoinError::BadToken(_)), "{error}");
     }
     assert_eq!(door.manager.replica.published().index, written);
     let secret = "a secret of a token";
@@ -135,9 +135,8 @@ async fn a_stranger_needs_a_token_and_one_that_guesses_writes_nothing() {
         manager: model::command::Manager { storage: "other".into(), ..named("two") },
         ..application("two", Some(secret))
     };
-    let (why, is_final) =
-        door.members.join(other, PeerIdentity::Unknown).await.expect_err("the name is taken");
-    assert!(is_final && why.contains("`two`"), "{why}");
+    let error = door.members.join(other, PeerIdentity::Unknown).await.expect_err("the name is taken");
+    assert!(matches!(&error, JoinError::Refused(why) if why.contains("`two`")), "{error}");
 }
 
 /// A new leader is in this position until it has applied the entries of its predecessor.
@@ -201,8 +200,8 @@ async fn a_machine_that_is_ready_before_its_plugin_answers_may_ask_again() {
     });
     assert_eq!(door.manager.propose(change).await, Answer::Done);
     let asked = door.members.join(application("two", Some("for its manager")), PeerIdentity::Unknown);
-    let (why, is_final) = asked.await.expect_err("its instance is not known");
-    assert!(!is_final, "{why}");
+    let error = asked.await.expect_err("its instance is not known");
+    assert!(matches!(error, JoinError::Temporary(_)), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,12 +220,12 @@ async fn a_newcomer_that_is_never_heard_gets_the_log_and_no_vote_and_goes_when_i
     assert_eq!(door.manager.propose(change).await, Answer::Done);
     assert!(door.members.until_role(&[node], MemberRole::Removed).await, "it is dropped");
     door.until_members(&[(NodeId(1), true)]).await;
-    let (why, is_final) = door
+    let error = door
         .members
         .join(application("two", None), PeerIdentity::Manager(node))
         .await
         .expect_err("its disk is known");
-    assert!(is_final, "{why}");
+    assert!(matches!(error, JoinError::BadToken(_)), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,5 +250,8 @@ async fn a_manager_that_joins_before_the_cluster_is_founded_must_try_again() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let early = Application { vouched: true, ..application("two", None) };
     let refusal = door.members.join(early, PeerIdentity::Local).await.err();
-    assert_eq!(refusal, Some(("the first manager is still bootstrapping the cluster".to_owned(), false)));
+    assert_eq!(
+        refusal,
+        Some(JoinError::Temporary("the first manager is still bootstrapping the cluster".into()))
+    );
 }
