@@ -133,6 +133,11 @@ async fn a_failed_step_is_named_with_its_last_lines_also_by_the_next_leader() {
     shows(&cluster, "why web", "its boot step `install` failed; its log ends with: [secret db] is wrong")
         .await;
     shows(&cluster, "instance logs web/0", "exit status: 7").await;
+    let step = until("the slot has the step", async || {
+        cluster.describe("web").await?.slots.first()?.boot_step.clone()
+    })
+    .await;
+    assert_eq!((step.name.as_str(), step.failed), ("install", true));
 
     shows(&cluster, "why web", "`infrakit logs INSTANCE`").await;
     cluster.expect(0, "group free web --yes");

@@ -89,7 +89,7 @@ impl GroupView {
     pub(super) fn item(&self, name: &str) -> Item {
         let (id, seen) = (&self.state.spec.id, self.assessment.as_ref().map(|it| (&it.observed, &it.plan)));
         let status = model::status::status(id, &self.state, seen, self.now);
-        let is_rejected = seen.is_some_and(|(observed, _)| observed.unaccepted.contains("rejects"));
+        let is_rejected = seen.is_some_and(|(observed, _)| observed.is_rejected);
         let progress = match status.state {
             _ if matches!(status.waits.first(), Some(Wait::NewerThanBackup { .. })) => Progress::Stalled,
             GroupProgress::Converged => Progress::Converged,

@@ -277,6 +277,7 @@ impl<W: World> Reconciler<W> {
             let waits = group.awaits_validation();
             self.validated = (group.revision, if waits { Timestamp(0) } else { now });
             self.observed.unaccepted.clear();
+            self.observed.is_rejected = false;
             self.observed.awaited_resource = None;
         }
         let me = published.state.managers.get(&self.shared.replica.identity().node);

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use api::proto as pb;
 use model::boot::BootEnd;
-use model::{GroupState, Health, InstanceRef};
+use model::observed::Observed;
+use model::{GroupState, Health, InstanceRef, State};
 use spi::{LogChunk, Verdict};
 
 use super::Plugins;
@@ -52,6 +54,30 @@ impl Plugins {
             }
         };
         Some(Verdict::new(Health::Unknown, message))
+    }
+
+    /// The latest step that a member has reported, unless its boot has finished.
+    pub(crate) fn boot_step(
+        &self,
+        state: &State,
+        group: &GroupState,
+        member: &InstanceRef,
+        observed: &Observed,
+    ) -> Option<pb::BootStep> {
+        let (token, boot) = state.boot_of(group, member)?;
+        match &boot.end {
+            Some(BootEnd::Finished) => None,
+            Some(BootEnd::Failed { step, .. }) => {
+                // The health check decides whether a failure counts, because a blocked address does not. It also provides the message.
+                let counts = observed.health.get(member)?.health == Health::Unhealthy;
+                counts.then(|| pb::BootStep { name: printable(step), failed: true, silent: false })
+            }
+            None => {
+                let progress = self.boot_reports.get(token)?;
+                let silent = progress.at.elapsed() >= SILENCE_TIMEOUT;
+                Some(pb::BootStep { name: printable(&progress.step), failed: false, silent })
+            }
+        }
     }
 
     /// The output that a member has reported, until the member is ready. It is already redacted.

@@ -212,15 +212,13 @@ impl Plugins {
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
                 // Such a drain has a deadline of its own, such as the grace period of a workload.
-                let is_in_progress =
-                    error.class == Class::Unsure && error.message.contains(spi::STILL_RUNNING);
+                let is_in_progress = error.class == Class::Unsure && error.is_still_running();
                 if is_listed && (is_in_progress || work.stays_undrained(error.class == Class::Conflict)) {
                     work.notes.is_needed.store(
                         error.class == Class::Conflict && work.keeps_needed_member(),
                         Ordering::Relaxed,
                     );
-                    let is_held = error.message.contains(spi::HELD_BY_WORKLOADS);
-                    work.notes.is_held_by_workloads.store(is_held, Ordering::Relaxed);
+                    work.notes.is_held_by_workloads.store(error.is_held_by_workloads(), Ordering::Relaxed);
                     // A member that is partly drained no longer serves, so its destruction is not cancelled by a later plan.
                     return match error.class {
                         Class::Unsure => unsure(&template.flavor, &error),

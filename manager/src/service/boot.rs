@@ -75,8 +75,10 @@ impl Boots for Service {
     }
 }
 
+/// The boot program of 0.5.0 recognizes this refusal by the word "token".
 fn forbidden(why: BadToken) -> Error {
     Error::new(Code::Forbidden, "the boot token is not accepted")
+        .reason(api::Reason::BootTokenRefused)
         .cause(why.to_string())
         .remedy("replace the machine with `infrakit instance replace`")
 }
@@ -112,8 +114,24 @@ impl Service {
                 &by,
                 Change::Boot { token: machine.token.clone(), change },
             )
-            .await?;
+            .await
+            .map_err(|error| match error.code {
+                Code::Forbidden => error.reason(api::Reason::BootTokenRefused),
+                _ => error,
+            })?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn boot_programs_of_this_and_the_previous_release_recognize_a_refusal() {
+        let error = forbidden(BadToken::Expired);
+        assert_eq!(error.reason, Some(api::Reason::BootTokenRefused));
+        assert!(error.code == Code::Forbidden && error.what.contains("token"), "{error}");
     }
 }

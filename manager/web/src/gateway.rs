@@ -202,7 +202,7 @@ fn busy(what: &str) -> Error {
 async fn identify(upstream: &Upstream) -> Result<pb::Identity, Refusal> {
     match upstream.call("/infrakit.v1.Sessions/Get", Bytes::new()).await {
         Ok(identity) => Ok(pb::Identity::decode(identity).unwrap_or_default()),
-        Err(error) if error.remedy == api::LOG_IN => {
+        Err(error) if error.reason == Some(api::Reason::NoCredentials) => {
             let error = Error::new(Code::Forbidden, "unauthenticated: the request has no credentials");
             Err(Refusal::of_login(error.remedy(LOG_IN)))
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{Addresses, Client, Code, JoinToken, proto as pb, tls};
+use api::{Addresses, Client, JoinToken, Reason, proto as pb, tls};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -28,9 +28,10 @@ fn connect(managers: &str, token: &str) -> Result<Client, Failure> {
     Ok(Client::with_tls(&Addresses::parse(&managers.replace(' ', ","))?, Some(tls))?)
 }
 
-/// Whether a manager of this cluster has refused the token. A failed handshake, as with a wrong clock, has the same code.
+/// Whether the leader has refused the token. The error's code does not show that, because a failed handshake, as with a wrong
+/// clock, has the same one. A leader of 0.5.0 reports no reason, so the machine keeps retrying until that leader is upgraded.
 fn is_refusal(error: &api::Error) -> bool {
-    error.code == Code::Forbidden && error.what.contains("token")
+    error.reason == Some(Reason::BootTokenRefused)
 }
 
 impl<'a> Link<'a> {
@@ -97,5 +98,18 @@ impl<'a> Link<'a> {
             (self.client, self.managers) = (client, managers);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{Code, Error};
+
+    use super::*;
+
+    #[test]
+    fn only_the_reason_of_an_error_ends_the_retries() {
+        assert!(is_refusal(&Error::new(Code::Forbidden, "any words").reason(Reason::BootTokenRefused)));
+        assert!(!is_refusal(&Error::new(Code::Forbidden, "the handshake failed; log in with a token")));
     }
 }

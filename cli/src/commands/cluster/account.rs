@@ -134,8 +134,7 @@ where
             Ok(all) => return Ok(all),
             Err(error) => error,
         };
-        let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
-            || error.message.contains(spi::STILL_RUNNING);
+        let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure) || error.is_still_running();
         failures += u32::from(!is_slow && !has_answered);
         let is_final = error.class == Class::InvalidSpec || error.message.contains(spi::credential::REFUSED);
         if is_final || failures == 3 || began.elapsed() > LISTING_TIMEOUT {

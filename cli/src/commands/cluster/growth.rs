@@ -129,12 +129,19 @@ pub(super) fn require_add_ons(growth: &mut Growth, groups: &[pb::Group]) {
     }
 }
 
-fn boot_step(slot: &pb::Slot) -> Option<&str> {
-    slot.message[slot.message.find("its boot step `")?..].split(';').next()
+fn describe_boot_step(step: &pb::BootStep) -> String {
+    let state = if step.failed {
+        "failed"
+    } else if step.silent {
+        "has stopped reporting"
+    } else {
+        "is running"
+    };
+    format!("its boot step `{}` {state}", step.name)
 }
 
 pub(super) fn has_failed_boot(slot: &pb::Slot) -> bool {
-    boot_step(slot).is_some_and(|it| it.ends_with("` failed"))
+    slot.boot_step.as_ref().is_some_and(|step| step.failed)
 }
 
 /// Prints the steps that have changed.
@@ -153,9 +160,9 @@ fn show(group: &pb::Group, shown: &mut BTreeMap<String, String>, steps: &Steps) 
                 "see `infrakit logs {member}`; apply a corrected file, or run `infrakit instance replace {member}`"
             )));
         }
-        let step = match boot_step(slot) {
+        let step = match &slot.boot_step {
             _ if slot.state == "Ready" => "ready".to_owned(),
-            Some(step) => step.to_owned(),
+            Some(step) => describe_boot_step(step),
             None if shown.contains_key(&slot.instance) => continue,
             None => format!("created as instance {}", slot.instance),
         };
@@ -166,4 +173,21 @@ fn show(group: &pb::Group, shown: &mut BTreeMap<String, String>, steps: &Steps) 
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_boot_is_recognized_whatever_the_message_says() {
+        let slot = |failed, message: &str| pb::Slot {
+            boot_step: Some(pb::BootStep { name: "install".into(), failed, silent: false }),
+            message: message.into(),
+            ..pb::Slot::default()
+        };
+        assert!(has_failed_boot(&slot(true, "any words")));
+        assert!(!has_failed_boot(&slot(false, "its boot step `install` failed")));
+        assert!(!has_failed_boot(&pb::Slot::default()));
+    }
 }

@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use api::Client;
+use api::{Client, proto as pb};
 use diagnosis::reads;
 use tokio::time::sleep;
 
@@ -101,10 +101,10 @@ async fn wait_for_seed(
         let (mut resources, group) =
             (reads::objects(client, "resource").await?, reads::group(client, &file.control_plane()).await?);
         resources.retain(|it| it.name.strip_prefix("resource/") == Some(&file.name));
-        let (step, why) = match resources.iter().find(|it| it.state != "Converged") {
+        let (step, why, is_routine) = match resources.iter().find(|it| it.state != "Converged") {
             Some(open) => {
                 refusals.check_resources(open)?;
-                ("creating the resources", open.summary.as_str())
+                ("creating the resources", open.summary.as_str(), false)
             }
             None => {
                 if !std::mem::replace(&mut has_resources, true) && !resources.is_empty() {
@@ -114,23 +114,66 @@ async fn wait_for_seed(
                     return Ok(seed.instance.clone());
                 }
                 refusals.check_group(file, &group).await?;
-                // The other members only wait for the seed. In a restore, the preserved machines still run the old control plane.
-                let waits = group.waits.iter().filter(|it| !group.preserved.contains(&it.subject));
-                let mut waits = waits.map(|it| it.message.as_str());
-                (
-                    "creating the first machine",
-                    waits.find(|it| !it.contains("to initialize the")).unwrap_or_default(),
-                )
+                let wait = wait_of_seed(&group);
+                let why = wait.map_or("", |it| it.message.as_str());
+                ("creating the first machine", why, wait.is_some_and(is_routine_validation))
             }
         };
         if Instant::now() > until {
             return Err(Failure::new(format!("timed out {step}")).cause(why).exit(report::DEADLINE));
         }
-        // Every group begins like this, and it would read like an error.
-        let is_normal = why.contains("is not validated yet")
-            && !why.contains("rejects the spec")
-            && !why.contains("unavailable");
-        steps.explains(step, if is_normal { "" } else { why });
+        steps.explains(step, if is_routine { "" } else { why });
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The wait that delays the first machine.
+fn wait_of_seed(group: &pb::Group) -> Option<&pb::Wait> {
+    let is_unprepared = |wait: &pb::Wait| wait.refusal == "NotPrepared";
+    // The flavor admits no other member before the seed has booted. Its refusals matter only if it refuses every slot.
+    let refuses_all = group.waits.iter().filter(|wait| is_unprepared(wait)).count() as u64 >= group.desired;
+    // In a restore, the preserved machines still run the old control plane.
+    let mut waits = group.waits.iter().filter(|wait| !group.preserved.contains(&wait.subject));
+    waits.find(|wait| refuses_all || !is_unprepared(wait))
+}
+
+/// Every group begins with this wait, whose message would read like an error.
+fn is_routine_validation(wait: &pb::Wait) -> bool {
+    wait.reason == "PluginsHaveNotAccepted" && wait.refusal.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wait(reason: &str, subject: &str, refusal: &str) -> pb::Wait {
+        pb::Wait {
+            reason: reason.into(),
+            subject: subject.into(),
+            refusal: refusal.into(),
+            message: "any words".into(),
+            ..pb::Wait::default()
+        }
+    }
+
+    #[test]
+    fn members_that_only_wait_for_the_seed_are_not_reported() {
+        let reported = |waits: &[pb::Wait]| {
+            let preserved = vec!["i-old".to_owned()];
+            let group = pb::Group { desired: 2, waits: waits.to_vec(), preserved, ..pb::Group::default() };
+            wait_of_seed(&group).map(|wait| wait.subject.clone())
+        };
+        let unprepared = |slot: &str| wait("SlotBackoff", slot, "NotPrepared");
+        assert_eq!(reported(&[unprepared("b"), wait("Preserved", "i-old", "")]), None);
+        assert_eq!(reported(&[unprepared("b"), wait("SlotBackoff", "a", "Shortage")]).as_deref(), Some("a"));
+        assert_eq!(reported(&[unprepared("a"), unprepared("b")]).as_deref(), Some("a"));
+    }
+
+    #[test]
+    fn a_validation_is_routine_until_a_plugin_rejects_the_spec_or_is_unavailable() {
+        assert!(is_routine_validation(&wait("PluginsHaveNotAccepted", "", "")));
+        assert!(!is_routine_validation(&wait("PluginsHaveNotAccepted", "", "Rejected")));
+        assert!(!is_routine_validation(&wait("PluginsHaveNotAccepted", "", "Unavailable")));
+        assert!(!is_routine_validation(&wait("PluginUnreachable", "", "")));
     }
 }

@@ -97,7 +97,7 @@ pub(super) async fn destroy(
         let mut results =
             stream::iter(&batch).map(|it| destroy(it)).buffer_unordered(MAX_CONCURRENT_DELETIONS);
         while let Some((key, result)) = results.next().await {
-            if let Some(failed) = result.err().filter(|it| !it.message.contains(spi::STILL_RUNNING)) {
+            if let Some(failed) = result.err().filter(|it| !it.is_still_running()) {
                 if failed.shortage() != Some(spi::Shortage::Throttled) {
                     steps.waits(&format!("retrying {} {}: {}", key.0, key.1, failed.message), "");
                 }

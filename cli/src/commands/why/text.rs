@@ -40,7 +40,7 @@ pub(super) fn lines(steps: &[Step], now: u64, width: Option<u16>) -> String {
         if let Some(advice) = advice(step, is_blocked, now) {
             row("", "", advice);
         }
-        if step.r#type == "Wait" && step.message.contains("its boot step `") {
+        if step.in_boot_step {
             row("", "", "`infrakit logs INSTANCE` shows more of the boot log.");
         }
         if !step.next.is_empty() {
@@ -171,6 +171,13 @@ now           for 20s  pending (NotHealthyYet): i-9 in slot 3 is not healthy
         ] {
             assert!(!reassures(&[wait(reason, until)]), "{reason}");
         }
+    }
+
+    #[test]
+    fn a_wait_for_a_boot_step_points_to_the_boot_log() {
+        let wait = |in_boot_step| Step { in_boot_step, message: "any words".into(), ..Step::default() };
+        assert!(lines(&[wait(true)], NOW, None).contains("infrakit logs"));
+        assert!(!lines(&[wait(false)], NOW, None).contains("infrakit logs"));
     }
 
     #[test]

@@ -132,7 +132,7 @@ async fn register(
     // Each call waits for some seconds, and a large image takes longer to copy.
     let image = loop {
         match images.get(&boot).await {
-            Err(error) if error.message.ends_with(spi::STILL_RUNNING) => {}
+            Err(error) if error.is_still_running() => {}
             result => break result?,
         }
     };

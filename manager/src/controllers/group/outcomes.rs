@@ -22,6 +22,18 @@ use crate::reachability::is_fresh;
 use crate::task::SpawnBoxed;
 use crate::world::{Notes, Rejection, Upkeep, Verdict, World};
 
+/// Why the plugins do not accept a spec. `awaited` describes a reference without a value, which keeps the spec from reaching them.
+fn describe_rejections(rejections: &[Rejection], awaited: Option<&str>) -> String {
+    let describe = |Rejection { plugin, absent, message, .. }: &Rejection| match (*absent, awaited) {
+        (true, Some(reference)) => reference.to_owned(),
+        (true, None) => format!("plugin `{plugin}` is unavailable: {message}"),
+        (false, _) => format!("plugin `{plugin}` rejects the spec: {message}"),
+    };
+    let mut reasons = Vec::from_iter(rejections.iter().map(describe));
+    reasons.dedup();
+    reasons.join("; ")
+}
+
 impl<W: World> Reconciler<W> {
     pub(super) fn take_completions(&mut self, group: &GroupState) {
         while let Ok(completion) = self.inbox.try_recv() {
@@ -391,17 +403,11 @@ impl<W: World> Reconciler<W> {
         let waits = group.awaits_validation();
         // What has accepted it, and cannot be asked, may accept it still.
         rejections.retain(|it| waits || !it.absent);
-        let told = rejections.iter().map(|Rejection { plugin, absent, message, .. }| {
-            // A reference without a value keeps the spec from reaching its plugin.
-            if message.starts_with("waiting for ") {
-                return message.clone();
-            }
-            let verdict = if *absent { "is unavailable" } else { "rejects the spec" };
-            format!("plugin `{plugin}` {verdict}: {message}")
-        });
-        self.observed.unaccepted = told.collect::<Vec<_>>().join("; ");
         let state = self.shared.replica.published().state;
         let unresolved = if waits { state.unresolved_reference(&group.spec.template) } else { None };
+        let awaited = unresolved.as_ref().map(|(_, why)| why.as_str());
+        self.observed.unaccepted = describe_rejections(&rejections, awaited);
+        self.observed.is_rejected = rejections.iter().any(|it| !it.absent);
         self.observed.awaited_resource = unresolved.map(|(key, _)| key);
         if rejections.is_empty() && waits {
             let verb = Verb::Accept(group.revision);
@@ -551,4 +557,26 @@ fn pause_after(failures: u32) -> Millis {
 fn doubled(first: Millis, max: Millis, failures: u32) -> Millis {
     let backoff = spi::Backoff::new(Duration::from_millis(first.0), Duration::from_millis(max.0));
     Millis(backoff.after(failures).as_millis() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plugin_is_not_called_unavailable_while_a_reference_has_no_value() {
+        let rejection = |absent| Rejection {
+            flavor: false,
+            plugin: "aws".into(),
+            absent,
+            message: "any words".into(),
+            problems: Vec::new(),
+        };
+        assert_eq!(describe_rejections(&[rejection(true), rejection(true)], Some("no value")), "no value");
+        assert_eq!(describe_rejections(&[rejection(true)], None), "plugin `aws` is unavailable: any words");
+        assert_eq!(
+            describe_rejections(&[rejection(false)], Some("no value")),
+            "plugin `aws` rejects the spec: any words"
+        );
+    }
 }

@@ -3,7 +3,7 @@
 use model::objects::owned;
 use model::objects::reference::{self, Reference};
 use model::objects::resource::{Resource, Resources};
-use model::text::{self, Form, Origin};
+use model::text::{self, Form, Origin, Unresolved};
 use model::{GroupSpec, ObjectKey, Opaque, State, secret};
 use serde_json::{Value, json};
 
@@ -13,13 +13,45 @@ use crate::spec_template::{NEEDS_UPGRADE, Renderer};
 /// What one byte of a group is charged as, because every manager holds it in memory.
 const STORAGE_COST: usize = 4;
 
+/// Why a resource has no group at the moment.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoGroup {
+    /// It needs another resource, or a value of one.
+    #[error("{0}")]
+    Waiting(String),
+    /// It needs an operator.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<String> for NoGroup {
+    fn from(why: String) -> Self {
+        Self::Invalid(why)
+    }
+}
+
+impl From<budget::Exceeded> for NoGroup {
+    fn from(why: budget::Exceeded) -> Self {
+        Self::Invalid(why.into())
+    }
+}
+
+impl From<Unresolved> for NoGroup {
+    fn from(why: Unresolved) -> Self {
+        match why {
+            Unresolved::Resource(why) => Self::Waiting(why),
+            Unresolved::Secret(_) | Unresolved::TooLarge => Self::Invalid(why.to_string()),
+        }
+    }
+}
+
 /// The group of a resource, with the current values of its references.
 pub(super) fn group_of(
     state: &State,
     key: &ObjectKey,
     name: &str,
     resource: &Resource,
-) -> Result<GroupSpec, String> {
+) -> Result<GroupSpec, NoGroup> {
     let (id, mut extras, context) =
         (owned::group_id(key, name), resource.instance.clone(), json!({"Key": name}));
     let properties = extras["Properties"].take();
@@ -31,9 +63,9 @@ pub(super) fn group_of(
             Some(state.objects.get(it.object.as_ref().unwrap_or(key))?.records.get(&it.name)?.len())
         };
         budget::charge_processed(reference::all_in(json).filter_map(record).sum())?;
-        let filled = state.with_references(json, Some(key)).map_err(|why| why.to_string())?;
+        let filled = state.with_references(json, Some(key))?;
         budget::charge_processed(filled.len() * STORAGE_COST)?;
-        Ok::<_, String>(Opaque::from_json(filled))
+        Ok::<_, NoGroup>(Opaque::from_json(filled))
     };
     let group = |properties, extras| owned::group(id.clone(), 1, &resource.plugin, properties, extras);
     let renderer = Renderer::new(&context, None);
@@ -51,8 +83,10 @@ pub(super) fn group_of(
         {
             return if state.level < 4 { Ok(stored.clone()) } else { rendered };
         }
-        _ if !renderer.needs_values() => return if state.level < 4 { unmarked(rendered?) } else { rendered },
-        _ if state.level < 4 => return Err(NEEDS_UPGRADE.to_owned()),
+        _ if !renderer.needs_values() => {
+            return if state.level < 4 { Ok(unmarked(rendered?)?) } else { rendered };
+        }
+        _ if state.level < 4 => return Err(NoGroup::Invalid(NEEDS_UPGRADE.to_owned())),
         _ => {}
     }
     // The group's allocation needs it now.
@@ -102,6 +136,13 @@ fn unmarked(mut group: GroupSpec) -> Result<GroupSpec, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_reference_without_a_value_is_a_wait() {
+        assert!(matches!(NoGroup::from(Unresolved::Resource("any words".into())), NoGroup::Waiting(_)));
+        assert!(matches!(NoGroup::from(Unresolved::TooLarge), NoGroup::Invalid(_)));
+        assert!(matches!(NoGroup::from("waiting is not allowed".to_owned()), NoGroup::Invalid(_)));
+    }
 
     #[test]
     fn marks_are_removed_for_an_old_leader_only_if_data_stays_data() {

@@ -14,7 +14,7 @@ use model::state::{Lifecycle, ObjectState};
 use model::{GroupSpec, GroupState, ObjectKey, State, Template};
 use serde_json::Value;
 
-use super::group::group_of;
+use super::group::{NoGroup, group_of};
 use super::predecessors::{self, resource_of};
 use super::record::Record;
 use crate::controllers::context::GroupView;
@@ -152,7 +152,7 @@ impl<'a> Planner<'a> {
             return;
         }
         let group = match resource.depends.iter().find(|it| !self.ready.contains(it.as_str())) {
-            Some(other) => Err(format!("waiting for `{other}`")),
+            Some(other) => Err(NoGroup::Waiting(format!("waiting for `{other}`"))),
             None => group_of(self.state, &self.object.spec.key, name, resource).and_then(|group| {
                 self.state.check_owned_limits(&group).map_err(|why| why.to_string())?;
                 Ok(group)
@@ -166,11 +166,8 @@ impl<'a> Planner<'a> {
         let fits = declare.iter().chain(amend).map(crate::budget::size).sum::<usize>() < MAX_ENTRY_BYTES;
         let has_room = fits && records.len() < MAX_RECORDS;
         match (group, view) {
-            (Err(why), _) => {
-                let progress =
-                    if why.starts_with("waiting") { Progress::Converging } else { Progress::Stalled };
-                self.plan.items.push(progress.of(name, why));
-            }
+            (Err(NoGroup::Waiting(why)), _) => self.plan.items.push(Progress::Converging.of(name, why)),
+            (Err(NoGroup::Invalid(why)), _) => self.plan.items.push(Progress::Stalled.of(name, why)),
             (Ok(group), None) => {
                 let verb = if self.object.imports.contains_key(&group.id) { "importing" } else { "creating" };
                 self.plan.items.push(Progress::Converging.of(name, verb));

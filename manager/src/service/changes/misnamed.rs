@@ -15,15 +15,8 @@ pub(super) fn find(stored: &ObjectSpec, new: &ObjectSpec) -> Option<String> {
         return None;
     }
     let unknown = |document: &Value| {
-        let checked = model::objects::check(
-            new.key.clone(),
-            document["properties"].clone(),
-            document["options"].clone(),
-        );
-        let warnings = checked.into_iter().flat_map(|it| it.1);
-        BTreeSet::from_iter(
-            warnings.filter(|it| it.what.contains("unknown field")).map(|it| it.path.to_lowercase()),
-        )
+        let paths = model::objects::ignored_fields(&new.key, &document["properties"], &document["options"]);
+        BTreeSet::from_iter(paths.iter().map(|path| path.to_lowercase()))
     };
     let parent = |path: &str| path.rsplit_once('.').map(|it| it.0.to_owned());
     let [before, after] = [stored, new].map(|it| api::object_document(&api::object_spec(it)));

@@ -312,9 +312,12 @@ impl Instances for Exec {
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         // Without tokens, the managers take a listing after a call's deadline as proof that the call created nothing.
         if !self.knows_tokens && self.provisions.has_unattended() {
-            let why = "cannot list instances: a provision is still running after its call timed out, so the \
+            let why = format!(
+                "cannot list instances: a provision {} after its call timed out, so the \
                  list could be incomplete; to avoid this, make the program support idempotency tokens and \
-                 print `tokens` from `interfaces`";
+                 print `tokens` from `interfaces`",
+                spi::STILL_RUNNING
+            );
             return Err(Error::new(Class::Unavailable, why));
         }
         let asked = serde_json::to_string(tags).map_err(Error::internal)?;

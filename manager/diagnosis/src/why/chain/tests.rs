@@ -181,3 +181,13 @@ fn a_chain_fits_a_screen() {
     }
     assert!(chain(&known, None).len() <= 2 + MOST_EVENTS + 1 + MOST_WAITS + 1);
 }
+
+#[test]
+fn a_wait_for_a_members_health_shows_whether_the_member_is_in_a_boot_step() {
+    let mut group = pb::Group { slots: vec![slot("0", "i-0", "Booting")], ..pb::Group::default() };
+    let wait = |reason: &str| pb::Wait { reason: reason.into(), subject: "0".into(), ..pb::Wait::default() };
+    assert!(!is_in_boot_step(&wait("NotHealthyYet"), &group));
+    group.slots[0].boot_step = Some(pb::BootStep::default());
+    assert!(is_in_boot_step(&wait("NotHealthyYet"), &group));
+    assert!(!is_in_boot_step(&wait("SlotBackoff"), &group));
+}
