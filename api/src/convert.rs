@@ -100,6 +100,22 @@ pub fn refused_spec(group: &str, error: &SpecError) -> Error {
 /// A spec from a message. The command line has checked it as it read the file; for other clients the
 /// rules are enforced here.
 pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
+    let spec = spec_of_any_size(spec)?;
+    check_spec_size(&spec)?;
+    Ok(spec)
+}
+
+/// Refuses a spec whose properties exceed [`GroupSpec::LARGEST`].
+pub fn check_spec_size(spec: &GroupSpec) -> Result<(), Error> {
+    let bytes = spec.weight();
+    if bytes > GroupSpec::LARGEST {
+        return Err(refused_spec(spec.id.as_str(), &SpecError::TooHeavy { bytes }));
+    }
+    Ok(())
+}
+
+/// Like [`spec_from`], for a caller that first rewrites the properties and then calls [`check_spec_size`].
+pub fn spec_of_any_size(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
     let wrong = |what: String| Error::new(Code::Invalid, what);
     let spec = spec.ok_or_else(|| wrong("the request has no spec".into()))?;
     let id = GroupId::check(&spec.id).map_err(|why| wrong(why.to_string()))?;
@@ -163,10 +179,12 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
         batch: amount(&spec.batch_size, "BatchSize")?,
         windows: windows(&spec)?,
     };
-    let read =
-        GroupSpec::new(id, allocation, Template { instance, flavor }, updating, healing).map_err(first)?;
+    let without_properties = |part: &Part| Part { plugin: part.plugin.clone(), properties: Opaque::null() };
+    let bare = Template { instance: without_properties(&instance), flavor: without_properties(&flavor) };
+    let read = GroupSpec::new(id, allocation, bare, updating, healing).map_err(first)?;
+    let template = Template { instance, flavor };
     let majors = Majors { instance: instance_major, flavor: flavor_major };
-    Ok(GroupSpec { size_limits, majors, discards_data: spec.discard_data, ..read })
+    Ok(GroupSpec { template, size_limits, majors, discards_data: spec.discard_data, ..read })
 }
 
 fn windows(spec: &pb::Spec) -> Result<Windows, Error> {

@@ -61,7 +61,10 @@ pub fn is_answered_anywhere(path: &str) -> bool {
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 pub use client::{Addresses, Client, Stream, reach};
-pub use convert::{MOST_STRAYS, event, group, refused_spec, request_id, request_id_bytes, spec, spec_from};
+pub use convert::{
+    MOST_STRAYS, check_spec_size, event, group, refused_spec, request_id, request_id_bytes, spec, spec_from,
+    spec_of_any_size,
+};
 pub use credentials::{
     BadCertificate, CertificateRequest, Credentials, PemFiles, Subject, certificates_pem, issued, key_digest,
     named, read_request,

@@ -14,11 +14,14 @@ mod objects;
 mod pipeline;
 pub(super) mod prune;
 mod renames;
+mod request;
 mod resolved;
+mod reviewed;
 mod saved;
 mod scripts;
 mod set;
 pub(super) mod sizes;
 mod spelling;
 
-pub(super) use set::{ChangeSet, confirmations};
+pub(super) use request::confirmations;
+pub(super) use set::ChangeSet;

@@ -59,7 +59,7 @@ impl Groups for Service {
 
     async fn plan(&self, request: Request<pb::CommitRequest>) -> Answered<pb::PlanReply> {
         let asks_plugins = role(&request) >= model::Role::Operator;
-        let plan = self.plan_changes(ChangeSet::of(request.into_inner())?, asks_plugins).await?;
+        let plan = self.plan_changes(ChangeSet::for_plan(request.into_inner())?, asks_plugins).await?;
         Ok(Response::new(plan.groups.unwrap_or_default()))
     }
 

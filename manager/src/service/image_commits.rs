@@ -35,7 +35,7 @@ impl Commits for Service {
         let set = ChangeSet {
             origin: Origin { note, apply_set: String::new() },
             if_version: Some((spec.id.clone(), base.version())),
-            ..ChangeSet::of_group(spec, base.revision, Vec::new())
+            ..ChangeSet::of_group(spec.clone(), base.revision)
         };
         self.apply_changes(set, &by).await.map(drop)
     }

@@ -38,7 +38,7 @@ pub(super) fn find<'a>(state: &'a State, key: &ObjectKey) -> Result<&'a ObjectSt
 impl Objects for Service {
     async fn plan(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsPlan> {
         let asks_plugins = role(&request) >= Role::Operator;
-        Ok(Response::new(self.plan_changes(ChangeSet::of(request.into_inner())?, asks_plugins).await?))
+        Ok(Response::new(self.plan_changes(ChangeSet::for_plan(request.into_inner())?, asks_plugins).await?))
     }
 
     async fn apply(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsApplied> {

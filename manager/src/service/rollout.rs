@@ -95,7 +95,8 @@ impl Rollouts for Service {
         let set = ChangeSet {
             ignores_windows: request.now,
             allows_data_loss: request.allow_data_loss,
-            ..ChangeSet::of_group(&spec, group.revision, request.request_id)
+            request_id: Some(api::request_id(&request.request_id)?),
+            ..ChangeSet::of_group(spec, group.revision)
         };
         Ok(Response::new(self.apply_groups(set, &by).await?))
     }

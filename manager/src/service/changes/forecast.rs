@@ -31,7 +31,7 @@ impl Service {
         &self,
         published: &Published,
         (items, not_validated): (Vec<Declaration>, Vec<Option<String>>),
-        written: Vec<Option<pb::Spec>>,
+        written: Vec<GroupSpec>,
         asks_plugins: bool,
     ) -> Result<pb::PlanReply, Error> {
         let (mut planned, mut listings) = (Vec::new(), Listings::new());
@@ -55,7 +55,7 @@ impl Service {
             };
             let forecast = self.forecast(published, item, observed, asks_plugins).await;
             let mut plan = pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast };
-            super::resolved::add_to(&mut plan, written.unwrap_or_default(), item, &published.state);
+            super::resolved::add_to(&mut plan, written, item, &published.state);
             actions += plan.actions.len();
             planned.push(plan);
         }

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use model::answer::Committed;
 use model::command::Declaration;
 use model::problem::MAX_PROBLEMS;
-use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec, State};
+use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Spec, State};
 use serde_json::Value;
 
 use crate::observability::telemetry;
@@ -105,14 +105,22 @@ impl Service {
         Err(Error { objections, ..error })
     }
 
-    /// The commits of a request, after validation by their plugins.
-    async fn commits(
+    /// Checks the groups, and returns for each why its plugins have not validated it. Unless it `asks_plugins`, the specs reach no
+    /// plugin.
+    pub(super) async fn check_groups(
         &self,
         state: &State,
-        asked: Vec<pb::CommitItem>,
+        items: &mut [Declaration],
         allow_missing: bool,
-    ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
-        let mut items = Self::declarations(state, asked)?;
+        asks_plugins: bool,
+    ) -> Result<Vec<Option<String>>, Error> {
+        check_without_plugins(state, items)?;
+        if !asks_plugins {
+            return Ok(vec![
+                Some("validation by plugins requires the role operator".to_owned());
+                items.len()
+            ]);
+        }
         let mut rejections = Vec::with_capacity(items.len());
         let submitted: Vec<GroupSpec> =
             items.iter().filter_map(|item| item.spec.as_group().cloned()).collect();
@@ -132,22 +140,7 @@ impl Service {
             .zip(&specs)
             .map(|(why, spec)| why.or_else(|| self.missing_resource(spec).filter(|_| !is_accepted(spec))))
             .collect();
-        Ok((items, waits))
-    }
-
-    /// Like [`commits`](Self::commits), but unless it `asks_plugins`, the specs reach no plugin.
-    pub(super) async fn check_groups(
-        &self,
-        state: &State,
-        request: pb::CommitRequest,
-        asks_plugins: bool,
-    ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
-        if asks_plugins {
-            return self.commits(state, request.items, request.allow_missing_plugins).await;
-        }
-        let items = Self::declarations(state, request.items)?;
-        let why = vec![Some("validation by plugins requires the role operator".to_owned()); items.len()];
-        Ok((items, why))
+        Ok(waits)
     }
 
     /// Why a reference of a group to a resource has no value yet. The plugins validate such a group later.
@@ -177,31 +170,6 @@ impl Service {
         self.world.probe_replacement(spec).await.into_iter().collect()
     }
 
-    /// The commits of a request, checked without their plugins.
-    fn declarations(state: &State, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
-        let (mut items, mut names, mut depth) = (Vec::new(), BTreeSet::new(), 0);
-        for item in asked {
-            let spec = api::spec_from(item.spec)?;
-            depth += check_readable(&spec)?;
-            if depth > MAX_TOTAL_DEPTH {
-                let what = format!(
-                    "the groups exceed the limit of {MAX_TOTAL_DEPTH} levels of nesting, added up over all values"
-                );
-                return Err(Error::new(Code::Invalid, what)
-                    .remedy("apply fewer groups at a time; nothing was changed"));
-            }
-            let stored = state.group(&spec.id);
-            let spec = spec.committed_over(stored.map(|group| &*group.spec));
-            if !names.insert(spec.id.clone()) {
-                return Err(Error::new(Code::Invalid, format!("the group `{}` is declared twice", spec.id)));
-            }
-            check_rules(&spec, stored.map(|group| &**group))?;
-            let if_revision = item.if_revision.map(Revision);
-            items.push(Declaration { if_revision, ..Declaration::of(spec) });
-        }
-        Ok(items)
-    }
-
     /// What was committed, as a reply, with a plan for each.
     pub(crate) fn commit_reply(
         &self,
@@ -223,6 +191,31 @@ impl Service {
         });
         pb::CommitReply { committed: committed.collect() }
     }
+}
+
+/// Also gives each spec without `Size` the current size of its group.
+fn check_without_plugins(state: &State, items: &mut [Declaration]) -> Result<(), Error> {
+    let mut names = BTreeSet::new();
+    let mut depth = 0;
+    for Declaration { spec: Spec::Group(spec), .. } in items {
+        api::check_spec_size(spec)?;
+        depth += check_readable(spec)?;
+        if depth > MAX_TOTAL_DEPTH {
+            let what = format!(
+                "the groups exceed the limit of {MAX_TOTAL_DEPTH} levels of nesting, added up over all values"
+            );
+            return Err(
+                Error::new(Code::Invalid, what).remedy("apply fewer groups at a time; nothing was changed")
+            );
+        }
+        let stored = state.group(&spec.id);
+        *spec = spec.committed_over(stored.map(|group| &*group.spec));
+        if !names.insert(spec.id.clone()) {
+            return Err(Error::new(Code::Invalid, format!("the group `{}` is declared twice", spec.id)));
+        }
+        check_rules(spec, stored.map(|group| &**group))?;
+    }
+    Ok(())
 }
 
 /// The configuration hash would ignore properties that cannot be parsed, so no change to them would be rolled out.
@@ -276,18 +269,38 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
 
 #[cfg(test)]
 mod tests {
+    use model::{Opaque, Revision};
+
     use super::*;
+    use crate::service::changes::set::ChangeSet;
 
     #[test]
     fn a_request_with_too_many_deep_values_is_refused() {
         let json = format!(r#"{{"a":{}{}0{}}}"#, "[".repeat(110), "0,".repeat(250_000), "]".repeat(110));
         let item = |n: u32| {
             let mut spec = crate::alone::group(&format!("g{n}"), 0, "v1");
-            spec.template.instance.properties = model::Opaque::from_json(json.as_str());
-            pb::CommitItem { spec: Some(api::spec(&spec, Revision(0))), if_revision: None }
+            spec.template.instance.properties = Opaque::from_json(json.as_str());
+            Declaration::of(spec)
         };
-        let check = |count| Service::declarations(&State::default(), (0..count).map(item).collect());
+        let check =
+            |count| check_without_plugins(&State::default(), &mut Vec::from_iter((0..count).map(item)));
         assert!(check(2).is_ok());
         assert!(check(3).is_err_and(|it| it.what.contains("levels of nesting")));
+    }
+
+    #[test]
+    fn the_size_limit_applies_to_the_rewritten_properties() {
+        let large = format!(r#"{{"a":"{}"}}"#, "x".repeat(GroupSpec::LARGEST));
+        let check_rewritten = |sent: &str, rewritten: &str| {
+            let mut spec = crate::alone::group("web", 0, "v1");
+            spec.template.instance.properties = Opaque::from_json(sent);
+            let item = pb::CommitItem { spec: Some(api::spec(&spec, Revision(0))), if_revision: None };
+            let mut set = ChangeSet::of(pb::CommitRequest { items: vec![item], ..Default::default() })?;
+            set.rewrite_json(|_, json| Ok((json == sent).then(|| rewritten.to_owned())))?;
+            check_without_plugins(&State::default(), &mut set.groups)
+        };
+        let small = r#"{"a":"x"}"#;
+        assert_eq!(check_rewritten(&large, small), Ok(()));
+        assert!(check_rewritten(small, &large).is_err_and(|it| it.what.contains("more than the limit")));
     }
 }

@@ -6,8 +6,8 @@ use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::objects::change::ObjectDeclaration;
 use model::objects::resource::{Resource, Resources};
-use model::objects::takeover::{Import, Renames};
-use model::objects::{self, Target, owned};
+use model::objects::takeover::{Import, Renames, Takeover};
+use model::objects::{Target, owned};
 use model::problem::excerpt;
 use model::tags::{self, Tags};
 use model::{
@@ -41,32 +41,31 @@ impl<'a> Importer<'a> {
     pub(super) async fn add_to_groups(
         &mut self,
         groups: &mut [Declaration],
-        asked: &[pb::Takeover],
+        asked: &[Takeover],
     ) -> Result<(), Error> {
-        let mut by_name = BTreeMap::<&str, Vec<&pb::Takeover>>::new();
-        asked
-            .iter()
-            .filter(|it| !it.instance.is_empty())
-            .for_each(|it| by_name.entry(&it.name).or_default().push(it));
+        let mut by_key = BTreeMap::<ObjectKey, Vec<&Import>>::new();
+        for takeover in asked {
+            by_key.entry(takeover.key.clone()).or_default().extend(&takeover.imports);
+        }
         for Declaration { spec: Spec::Group(spec), imports, .. } in groups {
             let stored = self.state.group(&spec.id);
-            for it in by_name.remove(&*format!("group/{}", spec.id)).unwrap_or_default() {
-                let instance =
-                    InstanceRef::new(&spec.template.instance.plugin, &InstanceId::new(&it.instance));
+            let key = ObjectKey::group(&spec.id);
+            let name = key.path();
+            for import in by_key.remove(&key).unwrap_or_default() {
+                let instance = InstanceRef::new(&spec.template.instance.plugin, &import.instance);
                 let has_had_it =
                     |it: &GroupState| it.manages(&instance) || it.destroyed.get(&instance).is_some();
                 if stored.is_some_and(|it| has_had_it(it) || self.world.is_none()) {
                     continue;
                 }
                 let is_full = stored.is_some_and(|it| it.present() >= spec.allocation.count());
-                let listed = match self.check(&it.name, &spec.id, &instance).await {
+                let listed = match self.check(&name, &spec.id, &instance).await {
                     // A rollout has probably replaced it since.
                     Err(error) if stored.is_some() && error.code == Code::NotFound => continue,
                     Err(error) if is_full && error.code == Code::PluginUnavailable => continue,
                     other => other?,
                 };
-                let written = (!it.logical_id.is_empty()).then(|| it.logical_id.as_str().into());
-                let logical_id = written.or_else(|| listed.as_ref()?.logical_id.clone());
+                let logical_id = import.logical_id.clone().or_else(|| listed.as_ref()?.logical_id.clone());
                 if let Some((world, mut listed)) = self.world.zip(listed) {
                     listed.tags.insert(tags::GROUP.to_owned(), spec.id.to_string());
                     let verdict = world.health(&spec.template.flavor, &listed).await;
@@ -77,7 +76,7 @@ impl<'a> Importer<'a> {
                         );
                         return Err(refusal(
                             Code::Conflict,
-                            &it.name,
+                            &name,
                             &instance,
                             cause,
                             "repair the instance, or correct the flavor's check",
@@ -85,7 +84,12 @@ impl<'a> Importer<'a> {
                     }
                 }
                 imports.push(Import { instance: instance.id, logical_id });
-                self.planned.push(it.clone());
+                self.planned.push(pb::Takeover {
+                    name: name.clone(),
+                    renamed_from: String::new(),
+                    instance: import.instance.to_string(),
+                    logical_id: import.logical_id.as_ref().map(ToString::to_string).unwrap_or_default(),
+                });
             }
             if spec.size_limits.keeps_size && stored.is_none() && !imports.is_empty() {
                 spec.allocation = Allocation::Size(spec.size_limits.nearest(imports.len() as u32));
@@ -98,7 +102,7 @@ impl<'a> Importer<'a> {
         &mut self,
         objects: &mut [ObjectDeclaration],
         renames: &Renames,
-        asked: &[pb::Takeover],
+        asked: &[Takeover],
     ) -> Result<(), Error> {
         let group_of = |it: &Target| owned::group_id(&it.key, it.part.as_deref().unwrap_or_default());
         let existing = renames
@@ -106,9 +110,8 @@ impl<'a> Importer<'a> {
             .iter()
             .filter(|(from, _)| self.state.group(&group_of(from)).is_some_and(|it| it.running() > 0));
         let renamed = BTreeSet::from_iter(existing.map(|(_, to)| group_of(to)));
-        let former_keys = BTreeMap::from_iter(
-            asked.iter().filter_map(|it| Some((&it.name, objects::key(&it.renamed_from).ok()?))),
-        );
+        let former_keys =
+            BTreeMap::from_iter(asked.iter().filter_map(|it| Some((&it.key, it.renamed_from.clone()?))));
         for ObjectDeclaration { spec, imports, .. } in objects {
             if spec.key.kind.as_str() != "resource" {
                 continue;
@@ -121,13 +124,8 @@ impl<'a> Importer<'a> {
                 let is_new = self.state.group(&group).is_none() && !renamed.contains(&group);
                 let id = match &resource.import {
                     None if is_new => {
-                        self.left_under_former_name(
-                            &spec.key,
-                            former_keys.get(&spec.key.path()),
-                            &part,
-                            &resource,
-                        )
-                        .await
+                        self.left_under_former_name(&spec.key, former_keys.get(&spec.key), &part, &resource)
+                            .await
                     }
                     written => written.clone(),
                 };

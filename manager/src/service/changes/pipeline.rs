@@ -71,8 +71,8 @@ impl Service {
             self.refresh_volumes_for(&set).await;
         }
         set.assume_requirements_met();
-        let (before, written) =
-            (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
+        let before = self.read().await?;
+        let written = set.group_specs().cloned().collect();
         queue::take_turn_if(reads_large_specs(&before.state, &set)).await?;
         let checked = self.check_changes(&before, set, asks_plugins).await?;
         let fields = documents::changed_fields(&checked.stored, &checked).await?;
@@ -96,7 +96,7 @@ impl Service {
     }
 
     async fn apply_restored(&self, mut set: ChangeSet, by: &Actor) -> Result<pb::ObjectsApplied, Error> {
-        let id = api::request_id(&set.commit.request_id)?;
+        let id = set.request_id.unwrap_or_else(|| RequestId(rand::random()));
         self.refresh_volumes_for(&set).await;
         // The state machine checks all that a commit of groups depends on, so that needs no round trip to the other managers.
         let is_plain =
@@ -106,8 +106,9 @@ impl Service {
         if !is_plain && is_done(&before.state, id)? {
             set.drop_conditions();
         }
-        let (if_plan, if_pruned, allows_data_loss) =
-            (set.if_plan.take(), set.if_pruned.take(), set.allows_data_loss);
+        let allows_data_loss = set.allows_data_loss;
+        let if_plan = set.if_plan.take();
+        let if_pruned = set.if_pruned.take();
         let if_version = set.if_version.take();
         if let Some(plan) = &if_plan {
             let renamed = with_renames(&before, &renames::select(&before.state, &set)?.0).await?;
@@ -118,7 +119,7 @@ impl Service {
             self.check_actions(&mut checked, plan).await?;
         }
         if let Some(expected) = &if_pruned {
-            saved::check_pruned(expected, &checked.pruned.clone().unwrap_or_default())?;
+            saved::check_pruned(expected, checked.pruned.clone().unwrap_or_default())?;
         }
         let other_loss = check_keeps_data(&checked).err();
         if !allows_data_loss {
@@ -141,7 +142,7 @@ impl Service {
 
     /// [`Service::apply_changes`] for the RPCs whose reply has only groups.
     pub(crate) async fn apply_groups(&self, set: ChangeSet, by: &Actor) -> Result<pb::CommitReply, Error> {
-        if set.commit.items.is_empty() {
+        if set.groups.is_empty() {
             return Err(Error::new(Code::Invalid, "the request has no group to commit"));
         }
         Ok(self.apply_changes(set, by).await?.groups.unwrap_or_default())
@@ -160,10 +161,12 @@ impl Service {
         }
         let (renames, warnings) = renames::select(&before.state, &set)?;
         let stored = with_renames(before, &renames).await?;
-        let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);
+        let state = &*stored;
+        let allow_missing = set.allows_missing_plugins;
         spelling::conform(state, &mut set, self.about.plugin_schemas)?;
         let keys = prune::select(state, &set);
-        let (mut groups, waits) = self.check_groups(state, set.commit, asks_plugins).await?;
+        let mut groups = set.groups;
+        let waits = self.check_groups(state, &mut groups, allow_missing, asks_plugins).await?;
         self.check_renames(state, &renames, &groups)?;
         for item in &mut groups {
             let Spec::Group(spec) = &item.spec;

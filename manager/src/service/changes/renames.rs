@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::objects::resource::Resources;
-use model::objects::takeover::Renames;
+use model::objects::takeover::{Renames, Takeover};
 use model::objects::{self, Target};
 use model::problem::excerpt;
 use model::{State, Wait};
@@ -19,7 +19,7 @@ use crate::world::World;
 /// Every manager hashes each rewritten spec several times, and applies no other change meanwhile.
 const MAX_REWRITTEN_DEPTH: usize = 4_000_000;
 
-fn invalid(what: String) -> Error {
+pub(super) fn invalid(what: String) -> Error {
     Error::new(Code::Invalid, excerpt(&what)).remedy("fix the specs; nothing was changed")
 }
 
@@ -36,23 +36,22 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<(Renames, Vec<Str
     };
     let mut ignored = BTreeMap::new();
     let (mut renames, declared) = (Renames::default(), set.keys());
-    for it in &set.takeovers {
-        let to = objects::key(&it.name).map_err(invalid)?;
-        if !declared.contains(&to) || !it.instance.is_empty() && to.as_group().is_none() {
-            return Err(invalid(format!("the request has no spec for its rename or import of {}", it.name)));
+    for Takeover { key: to, renamed_from, imports } in &set.takeovers {
+        if !declared.contains(to) || !imports.is_empty() && to.as_group().is_none() {
+            return Err(invalid(format!(
+                "the request has no spec for its rename or import of {}",
+                to.path()
+            )));
         }
-        if it.renamed_from.is_empty() {
+        let Some(from) = renamed_from else { continue };
+        if state.declared(to).is_some() {
+            ignored.extend(state.declared(from).map(|_| (to.path(), from.path())));
             continue;
         }
-        let from = objects::key(&it.renamed_from).map_err(invalid)?;
-        if state.declared(&to).is_some() {
-            ignored.extend(state.declared(&from).map(|_| (to.path(), from.path())));
-            continue;
-        }
-        if state.declared(&from).is_none() {
+        if state.declared(from).is_none() {
             warn(from.path(), to.path());
-        } else if renames.objects.insert(from, to).is_some() {
-            return Err(invalid(format!("two specs are renamed from {}", it.renamed_from)));
+        } else if renames.objects.insert(from.clone(), to.clone()).is_some() {
+            return Err(invalid(format!("two specs are renamed from {}", from.path())));
         }
     }
     let (mut existing, mut wanted) = (BTreeSet::new(), Vec::new());

@@ -2,17 +2,15 @@
 
 use api::proto as pb;
 use model::command::Declaration;
-use model::{Spec, State};
+use model::{GroupSpec, Revision, Spec, State};
 use serde_json::Value;
 
 /// Adds the resolved spec to a plan, so that a saved plan commits what was planned. If the resolved properties change the group, a
 /// warning says to what, because the user's file may not have changed at all.
-pub(crate) fn add_to(planned: &mut pb::Planned, mut written: pb::Spec, item: &Declaration, state: &State) {
+pub(crate) fn add_to(planned: &mut pb::Planned, mut written: GroupSpec, item: &Declaration, state: &State) {
     let Spec::Group(spec) = &item.spec;
     let resolved = &spec.template.instance.properties;
-    let Ok(before) = api::spec_from(Some(written.clone())).map(|it| it.template.instance.properties) else {
-        return;
-    };
+    let before = std::mem::replace(&mut written.template.instance.properties, resolved.clone());
     if before == *resolved {
         return;
     }
@@ -21,8 +19,7 @@ pub(crate) fn add_to(planned: &mut pb::Planned, mut written: pb::Spec, item: &De
             [&before, resolved].map(|it| serde_json::from_str::<Value>(it.as_json()).unwrap_or_default());
         describe(&before, &resolved, &mut planned.warnings);
     }
-    written.instance.iter_mut().for_each(|it| it.properties = resolved.as_json().to_owned());
-    planned.resolved = Some(written);
+    planned.resolved = Some(api::spec(&written, Revision(0)));
 }
 
 fn describe(written: &Value, resolved: &Value, lines: &mut Vec<String>) {

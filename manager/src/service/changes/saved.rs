@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use api::{Code, Error, proto as pb};
-use model::{GroupId, Revision, State};
+use model::{Revision, State};
 
 use super::forecast::Listings;
+use super::reviewed::{GroupAction, PrunedSpec, ReviewedPlan, group_actions, pruned_specs};
 use super::set::Checked;
 use crate::service::Service;
 
@@ -17,22 +18,21 @@ fn outdated(subject: &str, cause: String) -> Error {
 
 impl Service {
     /// Checks the cluster and the revisions that the plan is based on.
-    pub(super) fn check_basis(&self, state: &State, plan: &pb::ObjectsPlan) -> Result<(), Error> {
-        let (here, none) = (self.replica.identity(), pb::PlanReply::default());
-        let groups = plan.groups.as_ref().unwrap_or(&none);
-        is_of_here((&groups.cluster, groups.lineage), (here.cluster.as_str(), here.lineage))?;
-        let groups = groups.planned.iter().map(|it| {
-            let stored = state.group(&GroupId::new(&it.group)).map(|it| (it.revision, &it.committed_by));
-            (format!("group `{}`", it.group), it.stored_revision, stored)
+    pub(super) fn check_basis(&self, state: &State, plan: &ReviewedPlan) -> Result<(), Error> {
+        let here = self.replica.identity();
+        is_of_here((plan.cluster.as_str(), plan.lineage), (here.cluster.as_str(), here.lineage))?;
+        let groups = plan.groups.iter().map(|planned| {
+            let stored = state.group(&planned.id).map(|it| (it.revision, &it.committed_by));
+            (format!("group `{}`", planned.id), planned.stored_revision, stored)
         });
-        let objects = plan.objects.iter().map(|it| {
-            let stored = model::objects::key(&it.name).ok().and_then(|key| state.objects.get(&key));
-            (it.name.clone(), it.stored_revision, stored.map(|it| (it.revision, &it.committed_by)))
+        let objects = plan.objects.iter().map(|planned| {
+            let stored = model::objects::key(&planned.name).ok().and_then(|key| state.objects.get(&key));
+            (planned.name.clone(), planned.stored_revision, stored.map(|it| (it.revision, &it.committed_by)))
         });
         for (subject, planned, stored) in groups.chain(objects) {
             let cause = match stored {
-                _ if stored.map_or(Revision(0), |it| it.0) == Revision(planned) => continue,
-                Some((now, _)) if planned == 0 => {
+                _ if stored.map_or(Revision(0), |it| it.0) == planned => continue,
+                Some((now, _)) if planned == Revision(0) => {
                     format!("it did not exist when the plan was created, but is now at revision {now}")
                 }
                 Some((now, by)) => format!(
@@ -46,14 +46,9 @@ impl Service {
     }
 
     /// Checks that the change would do what was planned, and makes it conditional on the plan's revisions.
-    pub(super) async fn check_actions(
-        &self,
-        change: &mut Checked,
-        plan: &pb::ObjectsPlan,
-    ) -> Result<(), Error> {
-        let groups = plan.groups.as_ref().map_or(&[][..], |it| &it.planned);
+    pub(super) async fn check_actions(&self, change: &mut Checked, plan: &ReviewedPlan) -> Result<(), Error> {
         let names = change.groups.iter().filter_map(|it| Some(it.spec.as_group()?.id.as_str()));
-        if !names.eq(groups.iter().map(|it| &it.group))
+        if !names.eq(plan.groups.iter().map(|it| it.id.as_str()))
             || !change.changes.iter().map(|it| &it.name).eq(plan.objects.iter().map(|it| &it.name))
         {
             return Err(outdated(
@@ -61,53 +56,47 @@ impl Service {
                 "its groups or objects differ from those in the plan".to_owned(),
             ));
         }
-        if change.takeovers != plan.takeovers.clone().unwrap_or_default() {
+        if change.takeovers != plan.takeovers {
             return Err(outdated(
                 "this request",
                 "its renames or imports differ from those in the plan".to_owned(),
             ));
         }
         for ((item, now), planned) in change.objects.iter_mut().zip(&change.changes).zip(&plan.objects) {
-            item.if_revision = Some(Revision(planned.stored_revision));
+            item.if_revision = Some(planned.stored_revision);
             if (&now.actions, &now.data_loss) != (&planned.actions, &planned.data_loss) {
                 return Err(outdated(&now.name, format!("its actions are now: {}", now.actions.join("; "))));
             }
         }
         let mut listings = Listings::new();
-        for (item, planned) in change.groups.iter_mut().zip(groups) {
-            item.if_revision = Some(Revision(planned.stored_revision));
-            let is_planned = |it: &&pb::Volume| {
-                planned.volumes.iter().any(|known| (&known.instance, &known.name) == (&it.instance, &it.name))
-            };
-            if let Some(new) =
-                change.endangered.volumes.shown(&planned.group).iter().find(|it| !is_planned(it))
-            {
+        for (item, planned) in change.groups.iter_mut().zip(&plan.groups) {
+            item.if_revision = Some(planned.stored_revision);
+            let subject = format!("group `{}`", planned.id);
+            let is_planned =
+                |it: &pb::Volume| planned.volumes.contains(&(it.instance.as_str().into(), it.name.clone()));
+            let endangered = change.endangered.volumes.shown(planned.id.as_str());
+            if let Some(new) = endangered.iter().find(|it| !is_planned(it)) {
                 let cause =
                     format!("it now destroys {} on {}, which the plan does not name", new.name, new.instance);
-                return Err(outdated(&format!("group `{}`", planned.group), cause));
+                return Err(outdated(&subject, cause));
             }
             let observed = self.seen(&change.base, item, &mut listings).await?;
             let now = self.forecast(&change.base, item, observed, true).await;
-            if let Some(cause) =
-                if now.refused { Some(now.summary) } else { difference(&planned.actions, &now.actions) }
-            {
-                return Err(outdated(&format!("group `{}`", planned.group), cause));
+            if now.refused {
+                return Err(outdated(&subject, now.summary));
+            }
+            if let Some(cause) = difference(&planned.actions, &group_actions(now.actions)) {
+                return Err(outdated(&subject, cause));
             }
         }
         Ok(())
     }
 }
 
-/// The number of instances may differ, because an autoscaler changes it at any time.
-pub(super) fn check_pruned(expected: &pb::PrunePlan, now: &pb::PrunePlan) -> Result<(), Error> {
-    let [expected, now] = [expected, now]
-        .map(|it| BTreeSet::from_iter(it.items.iter().map(|it| (&it.name, it.revision, &it.data_loss))));
-    match expected.symmetric_difference(&now).next() {
-        Some((name, ..)) => {
-            Err(outdated("the prune", format!("{name} has changed, joined the apply set or left it")))
-        }
-        None => Ok(()),
-    }
+pub(super) fn check_pruned(expected: &BTreeSet<PrunedSpec>, now: pb::PrunePlan) -> Result<(), Error> {
+    let now = pruned_specs(now);
+    let Some(spec) = expected.symmetric_difference(&now).next() else { return Ok(()) };
+    Err(outdated("the prune", format!("{} has changed, joined the apply set or left it", spec.name)))
 }
 
 /// Revisions of another cluster, or of another history of this one, say nothing here.
@@ -128,29 +117,18 @@ fn is_of_here(plan: (&str, u32), here: (&str, u32)) -> Result<(), Error> {
 /// How many differences are named.
 const NAMED: usize = 3;
 
-/// What is planned now and was not, and the other way round. When an action begins is of no account: others may have
-/// begun meanwhile that it waits for.
-fn difference(expected: &[pb::PlannedAction], now: &[pb::PlannedAction]) -> Option<String> {
-    fn of(actions: &[pb::PlannedAction]) -> BTreeSet<(&str, &str, &str)> {
-        actions.iter().map(|it| (&*it.verb, &*it.slot, &*it.instance)).collect()
-    }
-    let named = |what: &str, some: Vec<&(&str, &str, &str)>| {
-        let some_names: Vec<String> = some.iter().take(NAMED).map(|it| name(it)).collect();
-        let more = some.len().saturating_sub(NAMED);
+/// Names the actions that only one of the two plans has.
+fn difference(expected: &BTreeSet<GroupAction>, now: &BTreeSet<GroupAction>) -> Option<String> {
+    let named = |what: &str, actions: Vec<&GroupAction>| {
+        let names = Vec::from_iter(actions.iter().take(NAMED).map(ToString::to_string));
+        let more = actions.len().saturating_sub(NAMED);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        (!some.is_empty()).then(|| format!("{what}: {}{more}", some_names.join(", ")))
+        (!actions.is_empty()).then(|| format!("{what}: {}{more}", names.join(", ")))
     };
-    let (expected, now) = (of(expected), of(now));
-    let new = named("actions not in the plan", now.difference(&expected).collect());
-    let gone = named("planned actions no longer needed", expected.difference(&now).collect());
+    let new = named("actions not in the plan", now.difference(expected).collect());
+    let gone = named("planned actions no longer needed", expected.difference(now).collect());
     let parts: Vec<String> = gone.into_iter().chain(new).collect();
     (!parts.is_empty()).then(|| parts.join("; "))
-}
-
-fn name((verb, slot, instance): &(&str, &str, &str)) -> String {
-    let slot = if slot.is_empty() { String::new() } else { format!(" slot {slot}") };
-    let instance = if instance.is_empty() { String::new() } else { format!(" {instance}") };
-    format!("{verb}{slot}{instance}")
 }
 
 #[cfg(test)]
@@ -164,18 +142,18 @@ mod tests {
 
     #[test]
     fn another_action_is_a_difference_and_another_time_is_none() {
-        let planned = [action("replace", "0", "i1", 1), action("replace", "1", "i2", 2)];
-        let later = [action("replace", "1", "i2", 1), action("replace", "0", "i1", 0)];
+        let planned = group_actions(vec![action("replace", "0", "i1", 1), action("replace", "1", "i2", 2)]);
+        let later = group_actions(vec![action("replace", "1", "i2", 1), action("replace", "0", "i1", 0)]);
         assert_eq!(difference(&planned, &later), None);
-        let now = [action("replace", "0", "i1", 1), action("create", "1", "", 1)];
+        let now = group_actions(vec![action("replace", "0", "i1", 1), action("create", "1", "", 1)]);
         assert_eq!(
             difference(&planned, &now).as_deref(),
             Some(
                 "planned actions no longer needed: replace slot 1 i2; actions not in the plan: create slot 1"
             )
         );
-        let many: Vec<_> = (0..9).map(|n| action("create", &n.to_string(), "", 1)).collect();
-        let told = difference(&[], &many).expect("they are new");
+        let many = group_actions((0..9).map(|n| action("create", &n.to_string(), "", 1)).collect());
+        let told = difference(&BTreeSet::new(), &many).expect("they are new");
         assert_eq!(told, "actions not in the plan: create slot 0, create slot 1, create slot 2 and 6 more");
     }
 

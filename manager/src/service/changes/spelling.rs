@@ -1,10 +1,11 @@
 //! Reads the specs in a request as they would be read from a file.
 
 use api::Error;
-use model::State;
+use model::command::Declaration;
 use model::draft::{PluginSchemas, properties_from_json};
 use model::objects::ObjectSpec;
 use model::objects::change::ObjectDeclaration;
+use model::{GroupSpec, Opaque, Spec, State};
 
 use super::set::ChangeSet;
 
@@ -18,19 +19,19 @@ pub(super) fn conform(state: &State, set: &mut ChangeSet, plugins: PluginSchemas
             spec.document = stored.spec.document.clone();
         }
     }
-    for spec in set.commit.items.iter_mut().flat_map(|it| &mut it.spec) {
-        let stored = state.group(&model::GroupId::new(&spec.id)).map(|it| &it.spec.template);
+    for Declaration { spec: Spec::Group(spec), .. } in &mut set.groups {
+        let stored = state.group(&spec.id).map(|it| &it.spec.template);
         let parts = [
-            (&mut spec.instance, stored.map(|it| &it.instance)),
-            (&mut spec.flavor, stored.map(|it| &it.flavor)),
+            (&mut spec.template.instance, stored.map(|it| &it.instance)),
+            (&mut spec.template.flavor, stored.map(|it| &it.flavor)),
         ];
         for (part, stored) in parts {
-            if let Some(part) = part
-                && part.properties.len() <= model::GroupSpec::LARGEST
-                && stored.is_none_or(|it| it.properties.as_json() != part.properties)
-                && let Some(properties) = properties_from_json(&part.plugin, &part.properties, plugins)
+            let json = part.properties.as_json();
+            if json.len() <= GroupSpec::LARGEST
+                && stored.is_none_or(|it| it.properties != part.properties)
+                && let Some(properties) = properties_from_json(part.plugin.as_str(), json, plugins)
             {
-                part.properties = properties;
+                part.properties = Opaque::from_json(properties);
             }
         }
     }
@@ -68,8 +69,9 @@ mod tests {
     fn a_request_gives_a_plugin_the_types_that_a_file_would() {
         static SCHEMA: LazyLock<Value> =
             LazyLock::new(|| json!({"type": "object", "properties": {"size": {"type": "integer"}}}));
-        let part = pb::Part { plugin: "a".into(), properties: r#"{"size":"10"}"#.into() };
-        let group = pb::Spec { id: "g".into(), instance: Some(part), ..Default::default() };
+        let mut group = crate::alone::group("g", 1, "v1");
+        group.template.instance.properties = Opaque::from_json(r#"{"size":"10"}"#);
+        group.template.flavor.properties = Opaque::null();
         let pool = pb::ObjectSpec {
             name: "pool/p".into(),
             properties: r#"{"Plugin":"a","Count":1,"Properties":{"size":"10"}}"#.into(),
@@ -77,10 +79,11 @@ mod tests {
         };
         let mut set =
             ChangeSet::of(pb::ApplyObjectsRequest { objects: vec![pool], ..Default::default() }).unwrap();
-        set.commit.items.push(pb::CommitItem { spec: Some(group), if_revision: None });
+        set.groups.push(Declaration::of(group));
         conform(&State::default(), &mut set, |_| Some(&SCHEMA)).unwrap();
-        let instance = set.commit.items[0].spec.as_ref().unwrap().instance.as_ref().unwrap();
-        assert_eq!(instance.properties, r#"{"size":10}"#);
+        let Spec::Group(group) = &set.groups[0].spec;
+        assert_eq!(group.template.instance.properties.as_json(), r#"{"size":10}"#);
+        assert!(group.template.flavor.properties.is_null());
         assert!(set.objects[0].spec.document.as_json().contains(r#"{"size":10}"#));
     }
 }
