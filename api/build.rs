@@ -64,55 +64,7 @@ fn main() -> Result<(), Failed> {
             format!("#[serde(skip_serializing_if = {is_unset:?})]"),
         );
     }
-    build.compile_fds(compiler.file_descriptor_set())?;
-    add_default_methods(&directory.join("infrakit.v1.rs"))?;
-    compile_legacy(&directory.join("legacy"))
-}
-
-/// Methods that were added to a released service, with the module of that service. List every further one here.
-const ADDED_METHODS: &[(&str, &str)] = &[
-    ("cluster_server", "backup_key"),
-    ("groups_server", "apply"),
-    ("members_server", "list"),
-    ("members_server", "describe"),
-    ("members_server", "logs"),
-    ("members_server", "confirm_loss"),
-    ("members_server", "forget_volumes"),
-    ("nodes_server", "list"),
-    ("nodes_server", "plugins"),
-    ("nodes_server", "diagnose_plugins"),
-    ("objects_server", "history"),
-    ("objects_server", "plan_delete"),
-    ("objects_server", "set_paused"),
-    ("objects_server", "set_protected"),
-    ("overviews_server", "describe_autoscaler"),
-    ("overviews_server", "describe_cluster_object"),
-    ("spec_files_server", "get_json"),
-];
-
-/// Gives the added methods a body, so that an implementation of a released server trait still compiles. tonic's own default
-/// bodies would remove the traits' stream types.
-fn add_default_methods(file: &std::path::Path) -> Result<(), Failed> {
-    let mut code = std::fs::read_to_string(file)?;
-    for (module, method) in ADDED_METHODS {
-        let after = |from: usize, text: &str| code[from..].find(text).map(|at| from + at);
-        let end = after(0, &format!("pub mod {module} {{"))
-            .and_then(|at| after(at, &format!("async fn {method}(")))
-            .and_then(|at| after(at, ";"))
-            .ok_or_else(|| format!("the generated module {module} has no method {method}"))?;
-        code.replace_range(
-            end..=end,
-            r#" { drop(request); Err(tonic::Status::unimplemented("not implemented")) }"#,
-        );
-    }
-    Ok(std::fs::write(file, code)?)
-}
-
-/// The API of 0.2.0 has the same package name, so its code goes into a directory of its own.
-fn compile_legacy(directory: &std::path::Path) -> Result<(), Failed> {
-    std::fs::create_dir_all(directory)?;
-    let files = protox::compile(["legacy/manager.proto"], ["proto"])?;
-    Ok(tonic_prost_build::configure().out_dir(directory).compile_fds(files)?)
+    Ok(build.compile_fds(compiler.file_descriptor_set())?)
 }
 
 /// What plan files have.

@@ -32,7 +32,6 @@ mod error;
 pub mod external_grpc;
 pub mod fields;
 mod join_token;
-pub mod legacy;
 pub mod literals;
 pub mod local;
 mod objects;
@@ -44,17 +43,16 @@ mod written;
 pub mod yaml;
 
 /// The role that a call requires, by its path `/PACKAGE.SERVICE/METHOD`; none for a public call. It is the option
-/// `requires` of the call in the proto. A route of 0.2.0 requires the role of its successor, and an unknown path requires admin.
+/// `requires` of the call in the proto. An unknown path requires admin.
 pub fn required_role(path: &str) -> Option<model::Role> {
     use model::Role;
-    let path = legacy::successor(path).unwrap_or(path);
     include!(concat!(env!("OUT_DIR"), "/requires.rs"))
 }
 
 /// Whether any manager answers this call itself. It is the option `anywhere` of the call in the proto; every other call is
 /// forwarded to the leader.
 pub fn is_answered_anywhere(path: &str) -> bool {
-    path == legacy::EVENTS || include!(concat!(env!("OUT_DIR"), "/anywhere.rs"))
+    include!(concat!(env!("OUT_DIR"), "/anywhere.rs"))
 }
 
 /// The API's `.proto` files with their comments, as an encoded `FileDescriptorSet`.

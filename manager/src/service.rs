@@ -15,7 +15,6 @@ mod group;
 mod image_commits;
 mod instances;
 mod leftovers;
-mod legacy;
 mod logs;
 mod member;
 mod mux;
@@ -42,7 +41,6 @@ use std::time::Duration;
 
 use answers::{refused, unavailable};
 use api::external_grpc::proto::cloud_provider_server::CloudProviderServer;
-use api::legacy::proto::manager_server::ManagerServer;
 use api::proto::access_server::AccessServer;
 use api::proto::boots_server::BootsServer;
 use api::proto::cluster_server::ClusterServer;
@@ -165,7 +163,7 @@ impl Service {
         }))
     }
 
-    /// The services of the public API: one for each noun, the deprecated service of 0.2.0, and that for cluster-autoscaler.
+    /// The services of the public API: one for each noun, and one for cluster-autoscaler.
     /// Calls that need the leader are forwarded to it. All but the smallest calls run on the current runtime.
     pub(crate) fn routes(&self) -> Routes {
         macro_rules! served {
@@ -198,7 +196,6 @@ impl Service {
             .add_service(served!(OverviewsServer))
             .add_service(served!(SessionsServer))
             .add_service(served!(SpecFilesServer))
-            .add_service(served!(ManagerServer))
             .add_service(served!(CloudProviderServer))
     }
 

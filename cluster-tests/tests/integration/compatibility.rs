@@ -2,7 +2,6 @@
 
 mod deployment;
 mod json_keys;
-mod legacy_api;
 mod metrics;
 mod old_data;
 mod old_objects;

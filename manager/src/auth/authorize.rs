@@ -384,7 +384,7 @@ mod tests {
         let Ok(Admitted::Principal(principal)) = admit(&resizer, &own[0], not_forwarded()) else {
             panic!("a resizer may call {}", own[0]);
         };
-        let mut all = [own.clone(), routes("api/proto/infrakit/v1"), routes("api/proto/legacy")].concat();
+        let mut all = [own.clone(), routes("api/proto/infrakit/v1")].concat();
         let similar = own[0].replace("CloudProvider/", "CloudProviders/");
         all.extend(["/".to_owned(), format!("/infrakit.Mux/at{}", own[0]), similar]);
         let admin = Principal::new("user:root".into(), Role::Admin);

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use api::proto::cluster_server::Cluster;
-use api::{Error, Services, proto as pb};
+use api::{Services, proto as pb};
 use futures_util::Stream;
 use model::{Millis, NodeId};
 use raft::{Published, Role};
@@ -33,7 +33,7 @@ impl Cluster for Service {
                 None if request.metadata().contains_key(api::WITHOUT_GROUPS) => {
                     Ok(Response::new(self.managers_at(&self.read().await?, None)))
                 }
-                None => Ok(Response::new(self.cluster_status().await?)),
+                None => Ok(Response::new(self.status_at(&self.read().await?, None))),
                 Some(leader) => Services::over(leader).cluster().status(marked(request)).await,
             }
         };
@@ -67,11 +67,6 @@ impl Cluster for Service {
 }
 
 impl Service {
-    pub(super) async fn cluster_status(&self) -> Result<pb::ClusterStatus, Error> {
-        let published = self.read().await?;
-        Ok(self.status_at(&published, None))
-    }
-
     /// The status from the leader, or what this manager knows if it has none for a while or cannot reach it.
     pub(super) async fn or_stale(
         &self,

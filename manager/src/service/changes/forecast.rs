@@ -227,11 +227,6 @@ const NOOP: &str = "Noop";
 const RESUMING: &str = "Resuming open calls";
 const HEALING: &str = "No change of the spec";
 
-/// The summary as 0.2.0 wrote it: `Noop` whenever the spec is unchanged. Its clients compare with that word.
-pub(crate) fn legacy_summary(summary: &str) -> &str {
-    if summary.starts_with(RESUMING) || summary.starts_with(HEALING) { NOOP } else { summary }
-}
-
 /// InfraKit's words for what a commit does.
 pub(crate) fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: usize) -> String {
     let Some(before) = before else { return format!("Managing {} instances", after.allocation.count()) };
