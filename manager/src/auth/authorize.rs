@@ -174,7 +174,9 @@ pub(super) fn admit(
     };
     let Some(needed) = api::required_role(path) else { return Ok(Admitted::Principal(principal)) };
     if *caller == Caller::Unknown {
-        return Err(forbidden("unauthenticated: no client certificate was presented").remedy(api::LOG_IN));
+        return Err(forbidden("unauthenticated: no client certificate was presented")
+            .reason(api::Reason::NoCredentials)
+            .remedy(api::LOG_IN));
     }
     let is_allowed =
         if principal.only_resizes { external_grpc::serves(path) } else { principal.role >= needed };

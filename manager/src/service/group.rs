@@ -330,13 +330,22 @@ impl Service {
         }
         if let Some(Assessment { observed, .. }) = assessment {
             shown.conditions.extend(super::conditions::of_impaired_members(group, observed));
-            for wait in shown.waits.iter_mut().filter(|it| it.reason == "SlotBackoff") {
-                refusal_in(&wait.subject, group, observed).clone_into(&mut wait.refusal);
+            for wait in &mut shown.waits {
+                let refusal = match wait.reason.as_str() {
+                    "SlotBackoff" => refusal_in(&wait.subject, group, observed),
+                    "PluginsHaveNotAccepted" | "PluginsNoLongerAccept" => refusal_of_validation(observed),
+                    _ => "",
+                };
+                refusal.clone_into(&mut wait.refusal);
             }
         }
         let add_ons = assessment.and_then(|_| self.assessments.add_ons(group));
         shown.conditions.extend(super::conditions::of_add_ons(&add_ons.unwrap_or_default()));
+        let latest = self.replica.published().state;
         for (slot, status) in shown.slots.iter_mut().zip(slots) {
+            slot.boot_step = assessment.and_then(|it| {
+                self.world.boot_step(&latest, group, instance_in(group, status)?, &it.observed)
+            });
             slot.has_pending_order =
                 instance_in(group, status).is_some_and(|it| group.care.mark(it).order().is_some());
             if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
@@ -412,11 +421,23 @@ impl Service {
     }
 }
 
+/// The field `refusal` of a wait for the plugins' validation.
+fn refusal_of_validation(observed: &Observed) -> &'static str {
+    if observed.is_rejected {
+        "Rejected"
+    } else if !observed.unaccepted.is_empty() && observed.awaited_resource.is_none() {
+        "Unavailable"
+    } else {
+        ""
+    }
+}
+
 /// The field `refusal` of a slot's wait.
 fn refusal_in(slot: &str, group: &GroupState, observed: &Observed) -> &'static str {
     let is_empty = |it: &Slot| group.roster.get(it).and_then(Member::occupied).is_none();
     match observed.backoff.iter().find(|(it, _)| it.to_string() == slot) {
-        Some((slot, _)) if !is_empty(slot) || observed.unprepared.contains(slot) => "",
+        Some((slot, _)) if !is_empty(slot) => "",
+        Some((slot, _)) if observed.unprepared.contains(slot) => "NotPrepared",
         Some((_, backoff)) if backoff.capacity_refusals > 0 => "Shortage",
         Some((_, backoff)) if backoff.failures > 0 => "Failure",
         _ => "",
