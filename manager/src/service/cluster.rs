@@ -12,8 +12,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
 
+use super::changes::masks;
 use super::forward::marked;
-use super::{Answered, Service};
+use super::{Answered, Service, role};
 use crate::managers::outage::Outage;
 use crate::reachability::is_fresh;
 use crate::task;
@@ -27,6 +28,7 @@ impl Cluster for Service {
     type BackupStream = Pin<Box<dyn Stream<Item = Result<pb::BackupChunk, Status>> + Send>>;
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Answered<pb::ClusterStatus> {
+        let role = role(&request);
         let or_stale = request.get_ref().or_stale;
         let of_leader = async {
             match self.forward.leader(request.metadata().as_ref())? {
@@ -37,7 +39,12 @@ impl Cluster for Service {
                 Some(leader) => Services::over(leader).cluster().status(marked(request)).await,
             }
         };
-        if or_stale { self.or_stale(of_leader).await } else { of_leader.await }
+        let mut status = if or_stale { self.or_stale(of_leader).await? } else { of_leader.await? };
+        let state = self.replica.published().state;
+        for group in &mut status.get_mut().groups {
+            masks::hide_hash(&state, role, &mut group.config_hash);
+        }
+        Ok(status)
     }
 
     async fn events(&self, request: Request<pb::EventsRequest>) -> Answered<Self::EventsStream> {

@@ -25,8 +25,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::answers::{is_done, no_group};
-use super::changes::ChangeSet;
 use super::changes::documents::shown_spec;
+use super::changes::{ChangeSet, masks};
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, queue, role};
 use crate::controllers::Assessment;
@@ -120,6 +120,7 @@ impl Groups for Service {
     }
 
     async fn list(&self, request: Request<pb::ListRequest>) -> Answered<pb::GroupList> {
+        let role = role(&request);
         let request = request.into_inner();
         let state = self.read().await?.state;
         let pages = self.pages("List".to_owned());
@@ -128,12 +129,16 @@ impl Groups for Service {
             .map_or(Bound::Unbounded, |it| Bound::Excluded(GroupId::from(it)));
         let mut rest = state.groups.range((from, Bound::Unbounded));
         let page = rest.by_ref().take(pages::most(request.page_size));
-        let groups: Vec<_> = page.map(|(_, group)| self.group(group, None, 0).0).collect();
+        let mut groups: Vec<_> = page.map(|(_, group)| self.group(group, None, 0).0).collect();
+        for group in &mut groups {
+            masks::hide_hash(&state, role, &mut group.config_hash);
+        }
         let next_page_token = pages.token(rest.next().and(groups.last()).map(|it| it.id.clone()));
         Ok(Response::new(pb::GroupList { groups, next_page_token }))
     }
 
     async fn describe(&self, request: Request<pb::GroupRequest>) -> Answered<pb::Group> {
+        let role = role(&request);
         let request = request.into_inner();
         let state = self.read().await?.state;
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
@@ -141,7 +146,8 @@ impl Groups for Service {
         let after = pages.after(&request.page_token)?.map(pages::slot_of);
         let most = if request.brief { 0 } else { pages::most(request.page_size) };
         queue::take_turn_for(most.min(group.roster.len().max(group.spec.allocation.count()))).await?;
-        let (group, more_after) = self.group(group, after.as_ref(), most);
+        let (mut group, more_after) = self.group(group, after.as_ref(), most);
+        masks::hide_hash(&state, role, &mut group.config_hash);
         Ok(Response::new(pb::Group { next_page_token: pages.token(more_after.map(pages::key_of)), ..group }))
     }
 
@@ -189,7 +195,8 @@ impl Groups for Service {
 
     async fn watch(&self, request: Request<pb::GroupRequest>) -> Answered<Self::WatchStream> {
         self.read().await?;
-        Ok(Response::new(Box::pin(self.watched(request.into_inner()))))
+        let role = role(&request);
+        Ok(Response::new(Box::pin(self.watched(request.into_inner(), role))))
     }
 }
 
@@ -375,7 +382,11 @@ impl Service {
     }
 
     /// A group's status now and at every change, as long as this manager leads.
-    fn watched(&self, request: pb::GroupRequest) -> ReceiverStream<Result<pb::Group, Status>> {
+    fn watched(
+        &self,
+        request: pb::GroupRequest,
+        role: model::Role,
+    ) -> ReceiverStream<Result<pb::Group, Status>> {
         let (id, most) = (GroupId::new(&request.group), if request.brief { 0 } else { usize::MAX });
         let (groups, stream) = mpsc::channel(1);
         let service = self.clone();
@@ -390,7 +401,10 @@ impl Service {
                 assessments.mark_unchanged();
                 let began = tokio::time::Instant::now();
                 let message = if leads(&service.role) {
-                    let group = state.group(&id).map(|group| service.group(group, None, most).0);
+                    let mut group = state.group(&id).map(|group| service.group(group, None, most).0);
+                    if let Some(group) = &mut group {
+                        masks::hide_hash(&state, role, &mut group.config_hash);
+                    }
                     group.ok_or_else(|| Status::from(no_group(id.as_str())))
                 } else {
                     Err(Status::unavailable(

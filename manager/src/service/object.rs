@@ -13,7 +13,7 @@ use serde_json::Value;
 use tonic::{Request, Response};
 
 use super::answers::no_group;
-use super::changes::{ChangeSet, documents};
+use super::changes::{ChangeSet, documents, masks};
 use super::{Answered, Service, conditions, pages, principal, queue, role};
 use crate::controllers::prune;
 use crate::controllers::status::{Item, state_of};
@@ -231,7 +231,9 @@ impl Service {
 
     fn object_item(&self, state: &State, item: &Item, role: Role) -> pb::ObjectItem {
         let instance = item.instance.as_ref().map(|it| {
-            let mut instance = describe(&it.unpack());
+            let mut description = it.unpack();
+            masks::hide_hash_in_tags(state, role, &mut description.tags);
+            let mut instance = describe(&description);
             if role < Role::Operator {
                 instance["Properties"] = Value::Null;
             }

@@ -10,10 +10,10 @@ use model::{Answer, Change, GroupState, ObjectKey, Revision, Timestamp};
 use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
-use super::changes::ChangeSet;
 use super::changes::documents::shown_spec;
+use super::changes::{ChangeSet, masks};
 use super::volumes::Losses;
-use super::{Answered, Service, principal};
+use super::{Answered, Service, principal, role};
 
 #[tonic::async_trait]
 impl Rollouts for Service {
@@ -102,11 +102,12 @@ impl Rollouts for Service {
     }
 
     async fn history(&self, request: Request<pb::HistoryRequest>) -> Answered<pb::HistoryReply> {
+        let role = role(&request);
         let request = request.into_inner();
         let state = self.read().await?.state;
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
         super::queue::take_turn_if(super::queue::have_large_specs([group])).await?;
-        let revisions = match request.revision {
+        let mut revisions: Vec<pb::Accepted> = match request.revision {
             None => {
                 let mut previous = None;
                 let rows = group.revisions.iter().map(|(at, it)| {
@@ -126,6 +127,9 @@ impl Rollouts for Service {
                 vec![pb::Accepted { spec: Some(spec), ..accepted(group, Revision(revision), it) }]
             }
         };
+        for revision in &mut revisions {
+            masks::hide_hash(&state, role, &mut revision.config_hash);
+        }
         Ok(Response::new(pb::HistoryReply { revisions }))
     }
 }

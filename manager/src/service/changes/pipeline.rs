@@ -31,6 +31,7 @@ impl Service {
         if asks_plugins {
             masks::restore(&state, &mut set)?;
         } else {
+            masks::refuse_literals(&mut set)?;
             masks::restore_unchanged(&state, &mut set)?;
         }
         LiteralSecrets::of(&state).refer_in(&mut set)?;
