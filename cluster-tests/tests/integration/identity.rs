@@ -305,6 +305,28 @@ async fn certificates_change_under_load_and_no_request_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_bootstrap_a_secrets_author_and_a_rotation_are_recorded() {
+    let cluster = Cluster::of(1).await;
+    let login = cluster.log_in(Role::Admin, "ann").await;
+    let admin = remote(&cluster.address(0), &login).await.expect("a connection");
+    let mut events =
+        admin.cluster().events(pb::EventsRequest::default()).await.expect("a reply").into_inner();
+    assert_eq!(events.message().await.expect("a stream").expect("an event").kind, "ClusterBootstrapped");
+
+    let secret = pb::SetSecretRequest { name: "s".into(), value: b"planted".into(), ..Default::default() };
+    admin.secrets().set(secret).await.expect("it is stored");
+    let listed = admin.secrets().list(pb::ListSecretsRequest::default()).await.expect("a list");
+    assert_eq!(listed.into_inner().secrets[0].by, "user:ann");
+
+    admin.access().rotate_authority(pb::RotateAuthorityRequest::default()).await.expect("it starts");
+    until("the rotation is announced", async || {
+        let events = String::from_utf8(cluster.run(&["events"], b"").stdout).ok()?;
+        events.contains("AuthorityAnnounced").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_tells_which_cluster_is_meant() {
     let cluster = Cluster::of(1).await;
     let token: JoinToken = cluster.token(Role::Viewer, false, None).await.expect("an admin asks");
