@@ -116,7 +116,8 @@ impl Visit<'_> for Items {
             return syn::visit::visit_impl_item_fn(self, it);
         };
         for arm in &body.arms {
-            let variant = match &arm.pat {
+            let pattern = if let syn::Pat::Guard(guarded) = &arm.pat { &*guarded.pat } else { &arm.pat };
+            let variant = match pattern {
                 syn::Pat::Path(it) => last(&it.path),
                 syn::Pat::Struct(it) => last(&it.path),
                 syn::Pat::TupleStruct(it) => last(&it.path),
