@@ -45,6 +45,13 @@ def rows(text: str) -> list[list[str]]:
     return [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| `")]
 
 
+def arguments(text: str) -> Iterator[str]:
+    """The words before the first shell operator or comment."""
+    words = shlex.shlex(text, posix=True, punctuation_chars=True)
+    words.whitespace_split = True
+    return takewhile(lambda word: word.strip(words.punctuation_chars), words)
+
+
 def command_lines(top: Path) -> Records:
     for page in pages(top):
         if page.name in DIAGRAMS:
@@ -52,9 +59,7 @@ def command_lines(top: Path) -> Records:
         for block in re.findall(r"^ *```\w*\n(.*?)^ *```", page.read_text(), re.MULTILINE | re.DOTALL):
             for line in block.replace("\\\n", " ").splitlines():
                 if call := CALL.search(line.strip()):
-                    words = shlex.shlex(call[1], posix=True, punctuation_chars=True)
-                    words.whitespace_split = True
-                    yield ["run", *takewhile(lambda word: word.strip(words.punctuation_chars), words)]
+                    yield ["run", *arguments(call[1])]
 
 
 def options(argument: str, meaning: str) -> list[str]:
