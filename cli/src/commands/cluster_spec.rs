@@ -1,15 +1,14 @@
 //! Reads a `cluster` file, and expands it into groups and other objects.
 
 mod access;
-pub(super) mod expand;
 pub(super) mod file;
 pub(super) mod host_firewall;
 mod identity;
 mod local_manifests;
 pub(super) mod offers;
-mod plain_text;
 pub(crate) mod providers;
 mod release;
+pub(super) mod resolve;
 pub(super) mod settings;
 #[cfg(all(test, feature = "default"))]
 mod tests;

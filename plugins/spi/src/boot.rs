@@ -84,6 +84,9 @@ pub struct ManagerSetup {
     pub files: BTreeMap<String, String>,
 }
 
+/// The directory on a machine with the files of [`ManagerSetup::files`].
+pub const FILES_DIR: &str = "/etc/infrakit/files";
+
 impl BootService {
     /// Reads and checks the property, wherever it is in a flavor's properties.
     pub fn of(properties: &Opaque) -> Result<Option<Self>, Error> {

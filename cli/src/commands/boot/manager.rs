@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kit::boot::{WRITE_FILE, named_step};
-use spi::boot::{Architecture, BootData, ManagerSetup};
+use spi::boot::{Architecture, BootData, FILES_DIR, ManagerSetup};
 use template::shell_quote;
 
 const SCRIPT: &str = include_str!("manager.sh");
@@ -17,7 +17,6 @@ const UNITS: [(&str, &str); 4] = [
 ];
 const ENVIRONMENT_FILE: &str = "/etc/infrakit/plugins.env";
 
-pub(crate) const FILES_DIR: &str = "/etc/infrakit/files";
 pub(crate) const PLUGINS_DIR: &str = "/run/infrakit/plugins";
 pub(crate) const SOCKET: &str = "/var/lib/infrakit/manager.sock";
 

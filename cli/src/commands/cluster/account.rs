@@ -18,8 +18,8 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::commands::cluster_access::home;
-use crate::commands::cluster_spec::expand::temporary_directory;
 use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::resolve::temporary_directory;
 use crate::commands::served::Served;
 use crate::report::Failure;
 

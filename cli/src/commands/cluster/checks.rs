@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster_expand::release::release_of;
+use cluster_expand::resolved::CANNOT_START;
 use model::objects::cluster::{PoolSize, peak_machines};
 use model::objects::reference;
 use model::objects::resource::Resources;
@@ -15,7 +17,6 @@ use crate::commands::bootstrap;
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::docker;
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
-use crate::commands::cluster_spec::expand::CANNOT_START;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::files::Reading;
 use crate::global::Global;
@@ -66,7 +67,7 @@ pub(super) async fn run(
             },
         };
         let placed = |it: spi::Error| spi::Error {
-            message: format!("{}: {}", file.overrides_of(pool), it.message),
+            message: format!("{}: {}", file.input().overrides_of(pool), it.message),
             ..it
         };
         checked.map_err(|it| file.refused(placed(it)))?;
@@ -116,7 +117,8 @@ pub(super) async fn plan(file: &ClusterFile, declared: &Declared) -> String {
         ];
         vec![group.id.to_string(), count, Vec::from_iter(kind.into_iter().flatten()).join(" ")]
     });
-    let orchestrator = file.release().map_or("Docker Swarm".to_owned(), |it| format!("Kubernetes {it}"));
+    let orchestrator =
+        release_of(&file.cluster).map_or("Docker Swarm".to_owned(), |it| format!("Kubernetes {it}"));
     let location = cluster.provider.location.as_ref().map(|it| format!(" in {it}")).unwrap_or_default();
     let table = crate::output::aligned(&["CREATE", "COUNT", "TYPE"], resources.chain(pools));
     let account = file.account_line().await;

@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use blueprint::{Orchestrator, group_name};
 use clap::Args;
+use cluster_expand::ExistingGroup;
+use cluster_expand::resolved::SSH_KEY;
 use manager::cluster_backup::cluster_in;
 use model::objects::cluster::Cluster;
 use model::objects::owned;
@@ -24,8 +26,7 @@ use super::source::Source;
 use super::{checks, newer_volumes, repair, seed, session, teardown};
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_access::host_keys;
-use crate::commands::cluster_spec::expand::SSH_KEY;
-use crate::commands::cluster_spec::file::{ClusterFile, ExistingGroup};
+use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::inherit;
 use crate::commands::{confirm, duration};
 use crate::global::Global;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use blueprint::{Blueprint, CONTROL_PLANE, Cluster, PluginSettings, group_name};
-use model::Opaque;
+use cluster_expand::{ExistingGroup, Input};
 use model::objects::ObjectSpec;
 use serde_json::Value;
 
@@ -25,12 +25,6 @@ pub(crate) struct ClusterFile {
     pub(crate) existing_groups: BTreeMap<String, ExistingGroup>,
     /// The objects of the add-ons whose `Manifest` is a path, by the add-ons' names.
     pub(super) packed_manifests: BTreeMap<String, Value>,
-}
-
-pub(crate) struct ExistingGroup {
-    pub(crate) instance_properties: Opaque,
-    /// Whether machines run with these properties.
-    pub(crate) is_proven: bool,
 }
 
 fn invalid(path: &str, what: &str) -> Failure {
@@ -65,6 +59,24 @@ impl ClusterFile {
             existing_groups: BTreeMap::new(),
             packed_manifests: BTreeMap::new(),
         })
+    }
+
+    pub(crate) fn input(&self) -> Input<'_> {
+        Input {
+            name: &self.name,
+            properties: &self.properties,
+            cluster: &self.cluster,
+            features: self.blueprint.features(),
+            plugin: &self.plugin,
+            takes_namespace: builtin::kind(self.kind()).is_some_and(|it| it.takes("namespace")),
+            schemas: builtin::SCHEMAS,
+            existing_groups: &self.existing_groups,
+            packed_manifests: &self.packed_manifests,
+        }
+    }
+
+    pub(crate) fn apply_set(&self) -> String {
+        format!("cluster/{}", self.name)
     }
 
     /// The path, for a command that a message suggests.

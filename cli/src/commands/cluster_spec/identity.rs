@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use spi::Setup;
 
-use super::expand::temporary_directory;
 use super::file::ClusterFile;
 use super::providers::variables_of;
+use super::resolve::temporary_directory;
 use super::settings::options_of;
 
 /// Nothing depends on the answer, so a slow provider is not waited for.

@@ -211,18 +211,6 @@ impl ClusterFile {
             }
         }
     }
-
-    /// `Kubernetes.AddOns`, with the packed objects in place of each path.
-    pub(super) fn packed_add_ons(&self) -> Value {
-        let mut add_ons = self.cluster.add_ons.clone();
-        for (name, packed) in &self.packed_manifests {
-            if let Some(fields) = add_ons[name].as_object_mut() {
-                fields.retain(|key, _| !key.eq_ignore_ascii_case("Manifest"));
-                fields.insert("Manifest".to_owned(), packed.clone());
-            }
-        }
-        add_ons
-    }
 }
 
 #[cfg(all(test, feature = "default"))]

@@ -6,8 +6,8 @@ use blueprint::{Blueprint, NodePool, Offer, Price};
 use model::objects::cluster::PoolSize;
 use spi::Setup;
 
-use super::expand::temporary_directory;
 use super::file::ClusterFile;
+use super::resolve::temporary_directory;
 
 /// Nothing depends on the offers, so a slow provider is not waited for.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -78,7 +78,7 @@ impl ClusterFile {
         let Some(choice) = self.blueprint.choice(&self.cluster, pool) else {
             return format!(
                 "choose another machine type in {}, or raise the account's limit",
-                self.overrides_of(pool)
+                self.input().overrides_of(pool)
             );
         };
         let stock = offers.alternatives(&choice.types).map(|it| format!("; {it}")).unwrap_or_default();

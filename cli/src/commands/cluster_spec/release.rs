@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use blueprint::{Cluster, NodePool};
+use blueprint::Cluster;
+use cluster_expand::release::{CHECKSUM, RUNC, written_install};
 use futures_util::future::{join_all, try_join_all};
 use model::versions::{VERSIONS, numbers};
-use serde_json::{Value, json};
+use serde_json::Value;
 use spi::boot::Architecture;
 
 use super::file::ClusterFile;
@@ -18,9 +19,6 @@ const DOWNLOAD_SITE: &str = "https://dl.k8s.io/release";
 const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REPLY_BYTES: usize = 1024;
-/// The starts of keys in `Resolved`. The first is followed by a release, the second by a key of `Install.Checksums`.
-const RUNC: &str = "Kubernetes.Runc.";
-const CHECKSUM: &str = "Kubernetes.Checksum.";
 
 /// The first word of a small file.
 async fn read_word(site: &str, path: &str) -> Result<String, String> {
@@ -61,35 +59,7 @@ async fn lacks_release(site: &str, release: &str) -> bool {
     join_all(Architecture::ALL.iter().map(is_missing)).await.into_iter().all(|it| it)
 }
 
-/// Keys match in any case.
-fn get<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
-    map.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-}
-
-/// A field of the flavor's `Install`, as the file overrides it for a pool.
-fn written_install<'a>(cluster: &'a Cluster, pool: &'a NodePool, field: &str) -> Option<&'a Value> {
-    [&pool.flavor, &cluster.flavor].into_iter().find_map(|it| get(get(it, "Install")?, field))
-}
-
-/// Records the version of a cluster from InfraKit 0.5.0 when it first changes. That version keeps the distribution's containerd.
-pub(super) fn note_change(old: &Cluster, new: &mut Cluster) {
-    if let Some(version) = old.kubernetes_version().filter(|it| Some(*it) != new.kubernetes_version()) {
-        new.resolved.entry(format!("{}{version}", Cluster::RELEASE)).or_insert_with(|| version.to_owned());
-    }
-}
-
 impl ClusterFile {
-    /// The Kubernetes release of the machines.
-    pub(crate) fn release(&self) -> Option<&str> {
-        let written = self.cluster.kubernetes_version()?;
-        Some(
-            self.cluster
-                .resolved
-                .get(&format!("{}{written}", Cluster::RELEASE))
-                .map_or(written, String::as_str),
-        )
-    }
-
     /// A cluster that exists and has never changed its version resolves nothing, because that would replace its machines.
     pub(super) async fn resolve_release(&mut self, is_new: bool) -> Result<(), Failure> {
         let Some(written) = self.cluster.kubernetes_version() else { return Ok(()) };
@@ -175,25 +145,5 @@ impl ClusterFile {
             entries.extend(found.into_iter().map(|(key, sum)| (format!("{CHECKSUM}{key}"), sum)));
         }
         Ok(entries)
-    }
-
-    /// The flavor's `Install` for a pool, or null. It leaves out what the file has chosen itself. A pool that overrides `Version` keeps
-    /// the pins of that release, so that a new version of the cluster does not replace its machines.
-    pub(super) fn pinned_install(&self, pool: &NodePool) -> Value {
-        let resolved = &self.cluster.resolved;
-        let own = get(&pool.flavor, "Version").and_then(Value::as_str).map(|it| it.trim_start_matches('v'));
-        let has_pins = |it: &&str| resolved.contains_key(&format!("{}{it}", Cluster::CONTAINERD));
-        let Some(release) = own.or(self.cluster.pinned_release()).filter(has_pins) else {
-            return Value::Null;
-        };
-        let is_open = |field: &str| written_install(&self.cluster, pool, field).is_none();
-        let pinned = |start: &str| resolved.get(&format!("{start}{release}"));
-        let runtime = json!({"Containerd": pinned(Cluster::CONTAINERD), "Runc": pinned(RUNC)});
-        let sums = resolved.iter().filter_map(|(key, sum)| Some((key.strip_prefix(CHECKSUM)?, sum)));
-        let sums = BTreeMap::from_iter(sums.filter(|(key, _)| key.split('/').next() == Some(release)));
-        json!({
-            "Runtime": is_open("ContainerdVersion").then_some(runtime),
-            "Checksums": (is_open("Checksums") && !sums.is_empty()).then_some(sums),
-        })
     }
 }

@@ -4,22 +4,19 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use api::{Client, proto as pb};
-use blueprint::CLUSTER_TAG;
-use serde_json::{Value, json};
+use cluster_expand::plugin::secret_name;
+use serde_json::json;
 use spi::{KindOption, Setup};
 
 use super::file::ClusterFile;
 use super::providers::{blueprint_of, variables_of};
-use crate::commands::boot::manager::{FILES_DIR, update_script};
+use crate::commands::boot::manager::update_script;
 use crate::commands::cluster_access::members;
 use crate::commands::request_id;
 use crate::contexts::write_privately;
 use crate::report::Failure;
 
 type Texts = BTreeMap<String, String>;
-
-/// The key in `Resolved` of the plugin's variables that were set at the creation.
-pub(super) const VARIABLES: &str = "Variables";
 
 /// From the environment, or else from the login that the provider's own command line has saved.
 fn variable(kind: &str, name: &str) -> Option<String> {
@@ -37,10 +34,6 @@ pub(crate) fn options_in_environment(kind: &str) -> Texts {
     options_of(kind).filter_map(|it| Some((it.key.to_owned(), value(it)?))).collect()
 }
 
-fn secret_name(kind: &str, name: &str) -> String {
-    format!("cluster.{kind}.{name}")
-}
-
 /// What the managers' plugin gets through secrets.
 #[derive(Default)]
 pub(crate) struct PluginCredentials {
@@ -49,19 +42,10 @@ pub(crate) struct PluginCredentials {
 }
 
 impl ClusterFile {
-    fn common_options(&self) -> Texts {
-        let mut options = self.plugin.options.clone();
-        options.extend(self.cluster.provider.options.clone());
-        if builtin::kind(self.kind()).is_some_and(|it| it.takes("namespace")) {
-            options.insert("namespace".to_owned(), format!("{CLUSTER_TAG}={}", self.name));
-        }
-        options
-    }
-
     /// For the plugin on this machine. Generated files are written below `directory`.
     pub(crate) fn local_setup(&self, directory: &Path) -> Result<Setup, Failure> {
         let mut options = options_in_environment(self.kind());
-        options.extend(self.common_options());
+        options.extend(self.input().common_options());
         for (key, text) in &self.plugin.files {
             let path = directory.join("files").join(key);
             write_privately(&path, text)?;
@@ -94,29 +78,9 @@ impl ClusterFile {
         }
     }
 
-    fn variable_names(&self) -> impl Iterator<Item = &str> {
-        let own = self.cluster.resolved.get(VARIABLES).into_iter().flat_map(|it| it.split_whitespace());
-        own.chain(self.cluster.provider.environment.iter().map(String::as_str))
-    }
-
-    /// The value of `BootService.Manager`.
-    pub(super) fn manager_setup(&self) -> Value {
-        let files = || self.plugin.files.keys().chain(self.cluster.provider.files.keys());
-        let reference = |kind, name: &str| (name.to_owned(), format!("secret://{}", secret_name(kind, name)));
-        let mut options = self.common_options();
-        options.extend(files().map(|key| (key.clone(), format!("{FILES_DIR}/{key}"))));
-        options.extend(self.plugin.manager_options.clone());
-        options.retain(|_, value| !value.is_empty());
-        json!({
-            "Options": Texts::from_iter(options.into_iter().map(|(key, it)| (format!("{}.{key}", self.kind()), it))),
-            "Environment": Texts::from_iter(self.variable_names().map(|it| reference("variable", it))),
-            "Files": Texts::from_iter(files().map(|it| reference("file", it))),
-        })
-    }
-
     pub(crate) fn credentials(&self) -> Result<PluginCredentials, Failure> {
         let mut all = PluginCredentials { variables: Texts::new(), files: self.plugin.files.clone() };
-        for name in self.variable_names() {
+        for name in self.input().variable_names() {
             let unset = || {
                 Failure::usage(format!("the managers need the environment variable {name}"))
                     .remedy("export it in this shell, and run the command again; nothing was changed")

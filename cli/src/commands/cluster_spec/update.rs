@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use api::literals::{hide_in_message, masks_in};
 use api::{Client, Code, proto as pb};
 use blueprint::Cluster;
+use cluster_expand::resolved::{self, SSH_KEY};
+use cluster_expand::{ExistingGroup, release};
 use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_change, is_cluster};
 
-use super::expand::SSH_KEY;
-use super::file::{ClusterFile, ExistingGroup};
+use super::file::ClusterFile;
 use super::host_firewall;
 use super::settings::PluginCredentials;
 use crate::commands::cluster_access::home::Record;
@@ -67,10 +68,10 @@ fn requirements(file: &ClusterFile, old: &Cluster) -> Result<BTreeSet<Requiremen
 pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
     file.cluster.resolved = old.cluster.resolved.clone();
     // An unknown layout stays, and is refused later.
-    if file.cluster.asks_for_hardening && old.has_known_layout() {
-        file.harden();
+    if file.cluster.asks_for_hardening && resolved::has_known_layout(&old.cluster) {
+        resolved::harden(&mut file.cluster, file.blueprint.features());
     }
-    super::release::note_change(&old.cluster, &mut file.cluster);
+    release::note_change(&old.cluster, &mut file.cluster);
     requirements(file, &old.cluster).map(drop)
 }
 

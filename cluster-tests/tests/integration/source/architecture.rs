@@ -34,6 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("infrakit-builtin", &["infrakit-spi", "infrakit-blueprint", PLUGIN]),
     ("infrakit-api", &["infrakit-model"]),
+    ("infrakit-cluster-expand", &["infrakit-model", "infrakit-spi", "infrakit-blueprint"]),
     (
         "infrakit-manager",
         &[
@@ -63,6 +64,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-blueprint",
             "infrakit-bucket",
             "infrakit-api",
+            "infrakit-cluster-expand",
             "infrakit-diagnosis",
             "infrakit-manager",
             "infrakit-builtin",

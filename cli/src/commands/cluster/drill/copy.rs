@@ -98,7 +98,7 @@ pub(super) fn of(
     {
         report::warn(&format!(
             "the drill's copy of the cluster also uses {}; check that those properties do not put its machines behind your load balancers, or onto your volumes",
-            original.overrides_of(pool)
+            original.input().overrides_of(pool)
         ));
     }
     // The copy is new, so it is hardened, and Hetzner cannot filter a load balancer.

@@ -1,10 +1,9 @@
 //! The fields of a cluster's file that are only text, although they end up in plugins' properties and in scripts.
 
-use model::problem::excerpt;
 use model::text::{Piece, Text};
 
-use super::file::ClusterFile;
-use crate::report::Failure;
+use crate::error::Error;
+use crate::input::Input;
 
 /// The managers would replace it. A label would publish a secret, or give a worker the token of a manager.
 fn placeholder_in(text: &str) -> Option<String> {
@@ -15,8 +14,8 @@ fn is_image_name(text: &str) -> bool {
     !text.starts_with('-') && text.chars().all(|it| it.is_ascii_alphanumeric() || "_./:@-".contains(it))
 }
 
-impl ClusterFile {
-    pub(super) fn check_plain_text(&self) -> Result<(), Failure> {
+impl Input<'_> {
+    pub(crate) fn check_plain_text(&self) -> Result<(), Error> {
         for pool in self.cluster.pools() {
             let labels = pool.labels.iter().flat_map(|(key, value)| [key, value]);
             let gpus = pool.gpus.to_string();
@@ -27,15 +26,12 @@ impl ClusterFile {
             texts.push(("GPUs", gpus.as_str()));
             for (field, text) in texts {
                 if let Some(found) = placeholder_in(text) {
-                    let what = format!("`{}` is not allowed here; write the text itself", excerpt(&found));
-                    return Err(self.invalid(format!("{}: {what}", pool.path(field))));
+                    return Err(Error::Placeholder { field: pool.path(field), placeholder: found });
                 }
             }
         }
         if !self.cluster.test_image.as_deref().is_none_or(is_image_name) {
-            return Err(
-                self.invalid("TestImage: this is not the name of an image; write one such as busybox:1.37")
-            );
+            return Err(Error::InvalidTestImage);
         }
         Ok(())
     }

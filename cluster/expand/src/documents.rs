@@ -1,40 +1,31 @@
 //! Expands a cluster into a resource object, groups and autoscalers.
-//!
-//! The groups' templates are a stored format. To change them for new clusters, add a layout, and keep the output of earlier layouts.
 
 use std::net::IpAddr;
 
-use blueprint::{CLUSTER_TAG, ImageSource, Machines, NodePool, Orchestrator, group_name};
+use blueprint::{CLUSTER_TAG, ImageSource, Layout, Machines, NodePool, Orchestrator, group_name};
 use model::Problem;
 use model::draft::{self, Shape, Yaml};
 use model::objects::cluster::PoolSize;
 use model::objects::reference;
 use model::versions::VERSIONS;
 use serde_json::{Map, Value, json};
+use spi::PluginSchemas;
 
-use super::file::ClusterFile;
-use super::settings::VARIABLES;
-use crate::origin::RENDERED_SUFFIX;
-use crate::report::{self, Failure};
+use crate::error::Error;
+use crate::input::Input;
+use crate::release::release_of;
+use crate::resolved::{CANNOT_START, RUNS_PODS, SSH_KEY};
 
-/// A client refuses a cluster with a layout that it does not know, because its own templates would replace the machines.
-const FIRST_LAYOUT: &str = "1";
-/// The templates have the pinned container runtime and checksums.
-const PINNED_LAYOUT: &str = "2";
-const HARDENED_LAYOUT: &str = blueprint::Cluster::HARDENED_LAYOUT;
 const FLANNEL: &str = include_str!("flannel.yaml");
 const NETWORK_POLICIES: &str = include_str!("network-policies.yaml");
 
-/// Keys in `Resolved`.
-pub(crate) const SSH_KEY: &str = blueprint::Cluster::SSH_KEY;
-pub(crate) const CANNOT_START: &str = "CannotStartMachines";
-const LAYOUT_KEY: &str = blueprint::Cluster::LAYOUT;
-const RUNS_PODS: &str = "ControlPlaneRunsPods";
-
-pub(crate) struct Expansion {
-    /// The name for messages, and the documents in YAML.
-    pub(crate) text: (String, Vec<u8>),
-    pub(crate) warnings: Vec<String>,
+/// What a cluster expands to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Expansion {
+    /// The documents of a spec file. The first is the cluster itself, with `Resolved` and the names of its groups.
+    pub documents: Vec<Value>,
+    /// What the operator should know before the documents are applied.
+    pub warnings: Vec<String>,
 }
 
 /// A patch that is no map, such as an absent override, changes nothing.
@@ -44,15 +35,20 @@ fn patched<const N: usize>(mut base: Value, patches: [&Value; N]) -> Value {
 }
 
 /// The same for a plugin's properties, whose names the plugin matches in any case.
-fn patched_for<const N: usize>(plugin: &str, base: Value, patches: [&Value; N]) -> Value {
+fn patched_for<const N: usize>(
+    schemas: PluginSchemas,
+    plugin: &str,
+    base: Value,
+    patches: [&Value; N],
+) -> Value {
     patches.into_iter().fold(base, |base, patch| {
-        let patch = aligned(plugin, patch, &base);
+        let patch = aligned(schemas, plugin, patch, &base);
         patched(base, [&patch])
     })
 }
 
-fn aligned(plugin: &str, patch: &Value, base: &Value) -> Value {
-    Shape::of(builtin::SCHEMAS(&plugin.into()).unwrap_or(&Value::Null)).aligned(patch, base)
+fn aligned(schemas: PluginSchemas, plugin: &str, patch: &Value, base: &Value) -> Value {
+    Shape::of(schemas(&plugin.into()).unwrap_or(&Value::Null)).aligned(patch, base)
 }
 
 /// A patch in which an add-on with a URL replaces a built-in one of its name. An empty entry is refused, and never removes the CNI.
@@ -71,74 +67,7 @@ fn document(kind: &str, name: &str, properties: Value) -> Value {
     json!({"kind": kind, "metadata": {"name": name}, "properties": properties})
 }
 
-pub(crate) fn temporary_directory() -> Result<tempfile::TempDir, Failure> {
-    tempfile::tempdir()
-        .map_err(|it| Failure::new("cannot create a temporary directory").cause(it.to_string()))
-}
-
-impl ClusterFile {
-    /// Reads the local manifests, and adds what `Resolved` lacks.
-    pub(crate) async fn resolve(&mut self) -> Result<(), Failure> {
-        self.read_manifests()?;
-        let is_new = !self.cluster.resolved.contains_key(LAYOUT_KEY);
-        if is_new {
-            self.check_file_variables()?;
-        }
-        let key = self.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| self.authorized_keys(), Ok)?;
-        let set = Vec::from_iter(
-            self.plugin.variables.iter().map(String::as_str).filter(|it| self.variable(it).is_some()),
-        );
-        let defaults = [
-            (LAYOUT_KEY, FIRST_LAYOUT.to_owned()),
-            (SSH_KEY, key),
-            (VARIABLES, set.join(" ")),
-            (RUNS_PODS, self.cluster.workers.is_empty().to_string()),
-        ];
-        for (name, value) in defaults {
-            self.cluster.resolved.entry(name.to_owned()).or_insert(value);
-        }
-        if !self.has_known_layout() {
-            return Err(Failure::new(format!(
-                "a later release of InfraKit has created cluster `{}`",
-                self.name
-            ))
-            .remedy("upgrade `infrakit` on this machine; nothing was changed")
-            .exit(report::CONFLICT));
-        }
-        self.resolve_release(is_new).await?;
-        if is_new || self.cluster.asks_for_hardening || self.cluster.is_hardened() {
-            self.harden();
-        } else if self.cluster.pinned_release().is_some() {
-            self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), PINNED_LAYOUT.to_owned());
-        }
-        let directory = temporary_directory()?;
-        let setup = self.local_setup(directory.path())?;
-        let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;
-        result.map_err(|it| self.refused(it))
-    }
-
-    pub(super) fn has_known_layout(&self) -> bool {
-        let layout = self.cluster.resolved.get(LAYOUT_KEY);
-        layout.is_some_and(|it| [FIRST_LAYOUT, PINNED_LAYOUT, HARDENED_LAYOUT].contains(&it.as_str()))
-    }
-
-    pub(super) fn harden(&mut self) {
-        self.cluster.resolved.insert(LAYOUT_KEY.to_owned(), HARDENED_LAYOUT.to_owned());
-        if self.blueprint.features().needs_host_firewall() {
-            self.cluster.resolved.insert(blueprint::Cluster::HOST_FIREWALL.to_owned(), true.to_string());
-        }
-    }
-
-    /// See [`blueprint::Blueprint::prepare`].
-    pub(crate) async fn prepare(&self) -> Result<(), Failure> {
-        let directory = temporary_directory()?;
-        Ok(self.blueprint.prepare(&self.name, &self.cluster, &self.local_setup(directory.path())?).await?)
-    }
-
-    pub(crate) fn apply_set(&self) -> String {
-        format!("cluster/{}", self.name)
-    }
-
+impl Input<'_> {
     /// `cluster init` writes the operator's public address, but hosts on the same network see a private one.
     fn local_network_warning(&self) -> Option<String> {
         let is_private = |it: IpAddr| matches!(it, IpAddr::V4(it) if it.is_private() || it.is_unspecified());
@@ -153,23 +82,29 @@ impl ClusterFile {
         })
     }
 
-    /// A pure function of the file, of its manifests, of `Resolved` and of the existing groups.
-    pub(crate) fn expand(&self) -> Result<Expansion, Failure> {
+    /// The checks of [`Self::expand`] that need no layout.
+    pub fn check(&self) -> Result<(), Error> {
         self.check_policies()?;
-        self.check_access_is_enforced()?;
-        let mut layout = self.blueprint.layout(&self.name, &self.cluster).map_err(|it| self.refused(it))?;
-        let groups = Vec::from_iter(self.cluster.pools().map(|it| group_name(&self.name, &it.name)));
-        let mut documents = vec![document("cluster", &self.name, self.properties.clone())];
+        self.check_access_is_enforced()
+    }
+
+    /// Expands the cluster in the provider's layout. `today` is a date such as `2027-01-31`, and affects only the warnings.
+    pub fn expand(&self, mut layout: Layout, today: &str) -> Result<Expansion, Error> {
+        self.check()?;
+        let groups = Vec::from_iter(self.cluster.pools().map(|it| group_name(self.name, &it.name)));
+        let mut documents = vec![document("cluster", self.name, self.properties.clone())];
         documents[0]["options"] = json!({"Resolved": self.cluster.resolved, "Groups": groups});
         if !layout.resources.is_empty() {
             layout.resources.values_mut().for_each(|it| it["tags"][CLUSTER_TAG] = json!(self.name));
-            documents.push(document("resource", &self.name, layout.resources.into()));
+            documents.push(document("resource", self.name, layout.resources.into()));
         }
         for (pool, group) in self.cluster.pools().zip(&groups) {
             let mut machines = layout.machines.remove(&pool.name).unwrap_or_default();
             let is_overridden = |it: &ImageSource| {
                 [&self.cluster.provider.properties, &pool.properties].iter().any(|patch| {
-                    aligned(self.kind(), patch, &machines.properties).pointer(&it.field).is_some()
+                    aligned(self.schemas, self.kind(), patch, &machines.properties)
+                        .pointer(&it.field)
+                        .is_some()
                 })
             };
             if let Some(source) = layout.images.remove(&pool.name).filter(|it| !is_overridden(it)) {
@@ -198,7 +133,7 @@ impl ClusterFile {
             }
         }
         let from = &self.cluster.access.from;
-        if self.blueprint.features().firewall
+        if self.features.firewall
             && !from.is_empty()
             && from.iter().all(|it| !matches!(it.addr(), IpAddr::V4(it) if !it.is_private()))
         {
@@ -206,31 +141,21 @@ impl ClusterFile {
                 "Access.From has no public IPv4 range, so you will probably not reach the cluster".to_owned(),
             );
         }
-        let today = jiff::Timestamp::now().strftime("%F").to_string();
         layout.warnings.extend(self.local_network_warning());
-        layout.warnings.extend(self.release().and_then(|it| VERSIONS.support_warning(it, &today)));
-        let texts = documents
-            .iter()
-            .chain(&layout.objects)
-            .map(|it| format!("{}\n", api::yaml::write(it).trim_end()));
-        let text = Vec::from_iter(texts).join("---\n");
-        Ok(Expansion {
-            text: (format!("{}{RENDERED_SUFFIX}", self.path), text.into_bytes()),
-            warnings: layout.warnings,
-        })
+        layout.warnings.extend(release_of(self.cluster).and_then(|it| VERSIONS.support_warning(it, today)));
+        documents.extend(layout.objects);
+        Ok(Expansion { documents, warnings: layout.warnings })
     }
 
     /// In a network that InfraKit has not created, only a hardened cluster has a firewall.
-    fn check_access_is_enforced(&self) -> Result<(), Failure> {
+    fn check_access_is_enforced(&self) -> Result<(), Error> {
         let access = &self.cluster.access;
         let field = if access.from.is_empty() { "PublicPorts" } else { "From" };
         let is_set = !access.from.is_empty() || !access.public_ports.is_empty();
-        if !is_set || self.cluster.is_hardened() || self.blueprint.features().network {
+        if !is_set || self.cluster.is_hardened() || self.features.network {
             return Ok(());
         }
-        Err(self
-            .invalid(format!("Access.{field}: on `{}`, only a hardened cluster has a firewall", self.kind()))
-            .remedy("add `Hardened: true`, or remove the field; nothing was changed"))
+        Err(Error::NoFirewall { field, provider: self.kind().to_owned() })
     }
 
     /// A new pool takes the image of another pool, because the one in `Resolved` may be years old.
@@ -242,7 +167,7 @@ impl ClusterFile {
     }
 
     /// Compares a pool's instance properties before and after the overrides. Returns a warning.
-    fn check_overrides(&self, pool: &NodePool, before: &str, after: &str) -> Result<Option<String>, Failure> {
+    fn check_overrides(&self, pool: &NodePool, before: &str, after: &str) -> Result<Option<String>, Error> {
         // Only `Type` is checked with the provider, and decides the architecture.
         if pool
             .machine_type
@@ -250,10 +175,7 @@ impl ClusterFile {
             .map(|it| json!(it).to_string())
             .is_some_and(|it| before.contains(&it) && !after.contains(&it))
         {
-            return Err(self.invalid(format!(
-                "{}: the machine type cannot be overridden; set Type",
-                self.overrides_of(pool)
-            )));
+            return Err(Error::MachineTypeOverridden { fields: self.overrides_of(pool) });
         }
         let lost = reference::all_in(before).find(|it| !after.contains(&it.to_string()));
         Ok(lost.map(|it| {
@@ -266,7 +188,7 @@ impl ClusterFile {
     }
 
     /// The fields with a pool's instance properties, for messages.
-    pub(crate) fn overrides_of(&self, pool: &NodePool) -> String {
+    pub fn overrides_of(&self, pool: &NodePool) -> String {
         match (pool.properties.is_null(), self.cluster.provider.properties.is_null()) {
             (true, _) => "Provider.Properties".to_owned(),
             (false, true) => pool.path("Properties"),
@@ -280,7 +202,7 @@ impl ClusterFile {
             PoolSize::Fixed(size) => json!({"Size": size}),
             PoolSize::Autoscaled { min, max } => json!({"Min": min, "Max": max}),
         };
-        let can_start = !self.blueprint.features().hosts && !self.cluster.resolved.contains_key(CANNOT_START);
+        let can_start = !self.features.hosts && !self.cluster.resolved.contains_key(CANNOT_START);
         json!({
             "Allocation": allocation,
             "Instance": {"Plugin": self.plugin.types[0]},
@@ -291,18 +213,18 @@ impl ClusterFile {
     }
 
     /// Checks each pool's texts, `Updating` and `Healing`. Unlike the expansion, this needs no provider.
-    pub(crate) fn check_policies(&self) -> Result<(), Failure> {
+    pub fn check_policies(&self) -> Result<(), Error> {
         self.check_plain_text()?;
         let mut lines = Vec::new();
         for pool in self.cluster.pools() {
-            let group = document("group", &group_name(&self.name, &pool.name), self.policies(pool));
+            let group = document("group", &group_name(self.name, &pool.name), self.policies(pool));
             let Err(problems) = draft::read("", group.to_string().as_bytes(), Yaml::Unsaid) else { continue };
             lines.extend(problems.list.into_iter().map(|it| {
                 let path = pool.path(it.path.trim_start_matches("properties."));
-                kit::escape::line(&Problem { path, ..it }.to_string())
+                Problem { path, ..it }
             }));
         }
-        if lines.is_empty() { Ok(()) } else { Err(self.invalid(lines.join(&format!("\n{}: ", self.path)))) }
+        if lines.is_empty() { Ok(()) } else { Err(Error::InvalidPolicies(lines)) }
     }
 
     fn group(&self, pool: &NodePool, machines: Machines) -> Value {
@@ -312,6 +234,7 @@ impl ClusterFile {
         }
         let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
         group["Instance"]["Properties"] = patched_for(
+            self.schemas,
             self.kind(),
             machines.properties,
             [&self.cluster.provider.properties, &pool.properties],
@@ -321,7 +244,7 @@ impl ClusterFile {
     }
 
     fn flavor(&self, pool: &NodePool, of_provider: &Value) -> Value {
-        let (cluster, is_control_plane) = (&self.cluster, pool.is_control_plane());
+        let (cluster, is_control_plane) = (self.cluster, pool.is_control_plane());
         let labels = Some(&pool.labels).filter(|it| !it.is_empty());
         let range = |it: &dyn ToString| is_control_plane.then(|| it.to_string());
         let (plugin, own) = match &cluster.orchestrator {
@@ -329,7 +252,7 @@ impl ClusterFile {
                 let runs_pods = is_control_plane && cluster.resolved[RUNS_PODS] == "true";
                 let own = json!({
                     "KubeClusterID": self.name,
-                    "Version": self.release(),
+                    "Version": release_of(self.cluster),
                     "Hardened": cluster.is_hardened().then_some(true),
                     "Install": self.pinned_install(pool),
                     "PodSubnet": range(pod_subnet),
@@ -350,7 +273,7 @@ impl ClusterFile {
         let common = json!({
             "GPUs": pool.gpus,
             "BootService": {
-                "AuthorizedKeys": (!self.blueprint.features().hosts).then(|| Vec::from_iter(cluster.resolved[SSH_KEY].lines())),
+                "AuthorizedKeys": (!self.features.hosts).then(|| Vec::from_iter(cluster.resolved[SSH_KEY].lines())),
                 "Firewall": cluster.has_host_firewall().then_some(true),
                 "Manager": is_control_plane.then(|| self.manager_setup()),
             },
@@ -369,7 +292,19 @@ impl ClusterFile {
         // As patches, these also lose their null fields.
         let patches =
             [&own, &common, &cni, of_provider, &architecture, &add_ons, &cluster.flavor, &pool.flavor];
-        let properties = patched_for(plugin, json!({}), patches);
+        let properties = patched_for(self.schemas, plugin, json!({}), patches);
         json!({"Plugin": format!("{plugin}/{}", if is_control_plane { "manager" } else { "worker" }), "Properties": properties})
+    }
+
+    /// `Kubernetes.AddOns`, with the packed objects in place of each path.
+    fn packed_add_ons(&self) -> Value {
+        let mut add_ons = self.cluster.add_ons.clone();
+        for (name, packed) in self.packed_manifests {
+            if let Some(fields) = add_ons[name].as_object_mut() {
+                fields.retain(|key, _| !key.eq_ignore_ascii_case("Manifest"));
+                fields.insert("Manifest".to_owned(), packed.clone());
+            }
+        }
+        add_ons
     }
 }
