@@ -32,6 +32,7 @@ mod error;
 pub mod external_grpc;
 pub mod fields;
 mod join_token;
+pub mod last_backup;
 pub mod literals;
 pub mod local;
 mod objects;

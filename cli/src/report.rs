@@ -108,6 +108,25 @@ impl From<manager::Error> for Failure {
     }
 }
 
+impl From<cluster_backup::Error> for Failure {
+    fn from(error: cluster_backup::Error) -> Self {
+        use cluster_backup::Error::{InvalidEndpoint, Unusable};
+
+        let exit = if matches!(error, Unusable(_) | InvalidEndpoint(_)) { INVALID_FILE } else { FAILED };
+        Self::new(error.to_string()).cause(error.cause_text()).remedy(error.remedy()).exit(exit)
+    }
+}
+
+impl From<agent::Error> for Failure {
+    fn from(error: agent::Error) -> Self {
+        match error {
+            agent::Error::Managers(error) => error.into(),
+            agent::Error::Backup(error) => error.into(),
+            _ => Self::new(error.to_string()).cause(error.cause_text()).remedy(error.remedy()),
+        }
+    }
+}
+
 impl From<spi::Error> for Failure {
     fn from(error: spi::Error) -> Self {
         let (number, exit) = match error.class {

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api::last_backup::cluster_in;
 use api::proto as pb;
 use raft::Replica;
 use tokio::sync::watch;
 
-use crate::cluster_backup;
 use crate::managers::backup::{self, Schedule};
 use crate::managers::config::Config;
 use crate::observability::metrics::Metrics;
@@ -22,7 +22,7 @@ pub(crate) struct About {
     started_ms: u64,
     replica: Replica,
     metrics: Metrics,
-    /// See [`cluster_backup::check_periodically`].
+    /// See [`crate::cluster_backup::check_periodically`].
     pub(crate) backup_error: watch::Sender<String>,
 }
 
@@ -81,7 +81,7 @@ impl About {
         let state = self.replica.published().state;
         match &self.backups {
             Some(schedule) => schedule.key_status(&state),
-            None if cluster_backup::cluster_in(&state).is_some_and(|(_, it)| it.backups.is_some()) => {
+            None if cluster_in(&state).is_some_and(|(_, it)| it.backups.is_some()) => {
                 backup::export_status(&state)
             }
             None => "",

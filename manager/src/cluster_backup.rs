@@ -3,23 +3,17 @@
 //! A backup needs root, so a socket-activated service on each control-plane machine takes it. That service records a verified backup in
 //! a variable, from which every leader computes the same schedule.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::objects::cluster::{BackupLocation, Backups, Cluster, is_cluster};
+use api::last_backup::{CHECK_REQUEST, LastBackup, cluster_in, location};
+use model::objects::cluster::{BackupLocation, Backups};
 use model::rollout::Phase;
-use model::state::ObjectState;
-use model::{GroupState, State, Timestamp};
+use model::{GroupState, State};
 use raft::{Replica, Role};
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
-/// The variable with the [`LastBackup`].
-pub const VARIABLE: &str = "infrakit.last-backup";
-/// Asks the service to check the storage. An empty request asks for a backup.
-pub const CHECK_REQUEST: &[u8] = b"check";
 const SOCKET: &str = "/run/infrakit-backup.sock";
 /// Longer than the service's `RuntimeMaxSec`.
 const TIMEOUT: Duration = Duration::from_secs(3700);
@@ -27,95 +21,6 @@ const MAX_OUTPUT_BYTES: u64 = 16 << 10;
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The time before a manager's first check, and after one that has failed or was not needed.
 const CHECK_DELAY: Duration = Duration::from_secs(20);
-
-/// The latest verified backup. This is a stored format: add only fields that have a default.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct LastBackup {
-    /// Its file name.
-    pub name: String,
-    /// See [`location`].
-    pub location: String,
-    /// When it began, by the cluster's time.
-    pub at_ms: u64,
-    /// Its size.
-    pub bytes: u64,
-    /// The revision that the control plane's group had.
-    pub revision: u64,
-    /// Its directory, if that is lost with the machine.
-    #[serde(default)]
-    pub local_directory: Option<String>,
-    /// The highest sequence number of each other history in the storage. `None` before the first listing.
-    #[serde(default)]
-    pub other_histories: Option<BTreeMap<String, u64>>,
-    /// The latest backup that a copy of this cluster was seen to add to the storage.
-    #[serde(default)]
-    pub foreign: Option<Sighting>,
-    /// The latest recorded backup that the storage no longer had.
-    #[serde(default)]
-    pub missing: Option<Sighting>,
-}
-
-/// A backup that a listing of the storage has shown to be foreign or missing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Sighting {
-    /// Its file name.
-    pub name: String,
-    /// The cluster's time at that listing.
-    pub at_ms: u64,
-}
-
-impl LastBackup {
-    /// The record of a backup of `state`, which began at `at`.
-    pub fn new(name: String, spec: &Backups, bytes: u64, at: Timestamp, state: &State) -> Self {
-        let control_plane = cluster_in(state).and_then(|(_, it)| state.group(it.groups.first()?));
-        Self {
-            name,
-            location: location(spec),
-            at_ms: at.0,
-            bytes,
-            revision: control_plane.map_or(0, |it| it.revision.0),
-            local_directory: None,
-            other_histories: None,
-            foreign: None,
-            missing: None,
-        }
-    }
-
-    /// The record in this state.
-    pub fn of(state: &State) -> Option<Self> {
-        serde_json::from_str(&state.variables.get(VARIABLE)?.value).ok()
-    }
-
-    /// Where the file is, for people.
-    pub fn place(&self) -> String {
-        match &self.local_directory {
-            Some(directory) => format!("{directory} on the control plane"),
-            None => self.location.clone(),
-        }
-    }
-
-    pub(crate) fn is_missing(&self) -> bool {
-        self.missing.as_ref().is_some_and(|it| it.name == self.name)
-    }
-
-    /// A time far in the future comes from a wrong clock, and must not suspend the backups.
-    pub(crate) fn is_current(&self, spec: &Backups, now: Timestamp) -> bool {
-        self.location == location(spec) && now.0.abs_diff(self.at_ms) < spec.interval.0 && !self.is_missing()
-    }
-}
-
-/// Where the backups go, for people.
-pub fn location(spec: &Backups) -> String {
-    spec.endpoint.as_ref().map_or_else(|| spec.to.to_string(), |it| format!("{} at {it}", spec.to))
-}
-
-/// The object that `cluster create` has stored.
-pub fn cluster_in(state: &State) -> Option<(&ObjectState, Cluster)> {
-    let (_, object) = state.objects.iter().find(|(key, it)| is_cluster(key) && !it.deleting)?;
-    Some((object, object.spec.read(Cluster::read)))
-}
 
 /// Whether the backups are lost with the control-plane machines. Only a machine can tell that of a directory.
 pub(crate) fn are_local(spec: &Backups, state: &State) -> bool {

@@ -5,11 +5,10 @@ pub(super) mod key;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use api::proto as pb;
 use clap::Args;
+use cluster_backup::managers::fetch_state;
 use raft::{Backup, Head, Key};
 use serde_json::json;
-use tokio_stream::StreamExt;
 
 use super::client;
 use crate::global::Global;
@@ -76,22 +75,12 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
     }
     // Checked first: a backup that cannot be encrypted is not taken.
     let key = key::for_new_backup(&file, key_file.as_deref(), global).await?;
-    let bytes = fetch(&client(global).await?).await?;
+    let bytes = fetch_state(&client(global).await?).await?;
     let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;
     spi::write_atomically(&file, &sealed, 0o600)
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     show(&head, global)
-}
-
-/// The managers' state, as [`Backup::encode`] writes it.
-pub(super) async fn fetch(client: &api::Client) -> Result<Vec<u8>, Failure> {
-    let mut chunks = client.call(async |c| c.cluster().backup(pb::BackupRequest {}).await).await?;
-    let mut bytes = Vec::new();
-    while let Some(chunk) = chunks.next().await {
-        bytes.extend(chunk.map_err(api::Error::from)?.data);
-    }
-    Ok(bytes)
 }
 
 /// Reads and decrypts a backup. Without `key_file`, the key is [looked for](key::find).

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use agent::boot::manager as installed;
 use api::{Client, proto as pb};
 use clap::Args;
 use model::tags::Tags;
@@ -22,7 +23,6 @@ use model::{GroupSpec, InstanceId};
 use pb::member_request::Order;
 use spi::{Call, Instances, interface};
 
-use super::boot::manager as installed;
 use super::changes::{Declared, Named};
 use super::{duration, named_host, plugin_of_kind, request_id, saved_client};
 use crate::files::Reading;

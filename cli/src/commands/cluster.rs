@@ -135,7 +135,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Upgrade(args) => Box::pin(upgrade::run(args, global)).await,
         ClusterVerb::Drill(args) => return Box::pin(drill::run(args, global)).await,
         ClusterVerb::TakeBackup { through_socket } => {
-            Box::pin(super::cluster_backup::service::run(through_socket)).await
+            Box::pin(super::cluster_backup::take(through_socket)).await
         }
         ClusterVerb::Delete(args) => Box::pin(delete::run(args, global)).await,
         ClusterVerb::Refresh { name } => super::cluster_endpoint::run(&name).await,

@@ -1,11 +1,43 @@
-//! The backups of a `cluster`: their format, their storage, and the service that takes them.
+//! `infrakit cluster take-backup`, and the credentials that the backups of a `cluster` need on the operator's machine.
 
-pub(super) mod archive;
 pub(super) mod credentials;
-pub(super) mod history;
-pub(super) mod local;
-pub(super) mod names;
-pub(super) mod service;
-pub(super) mod store;
-#[cfg(test)]
-mod tests;
+
+use cluster_backup::Error;
+use cluster_backup::archive::Chunks;
+use serde_json::json;
+
+use crate::output;
+use crate::report::Failure;
+
+/// Prints the result as JSON. With `through_socket`, it asks the service for a backup as the leader does.
+pub(super) async fn take(through_socket: bool) -> Result<(), Failure> {
+    let result = match through_socket {
+        true => manager::cluster_backup::request().await.map(Some),
+        false => agent::backup::serve(etcd_snapshot).await.map_err(|error| in_one_line(error.into())),
+    };
+    output::raw(json!(result).to_string().as_bytes())
+}
+
+fn in_one_line(failure: Failure) -> String {
+    let mut line = failure.what;
+    for (separator, part) in [(": ", failure.cause), ("; ", failure.remedy)] {
+        if !part.is_empty() {
+            line += separator;
+            line += &part;
+        }
+    }
+    line
+}
+
+#[cfg(feature = "kubernetes")]
+async fn etcd_snapshot(authority: &str) -> Result<Chunks<'static>, Error> {
+    use futures_util::{StreamExt, TryStreamExt};
+
+    let failed = |why: String| Error::Producer { what: "cannot take a snapshot of etcd", source: why.into() };
+    Ok(builtin::etcd_snapshot(authority).await.map_err(failed)?.map_err(failed).boxed_local())
+}
+
+#[cfg(not(feature = "kubernetes"))]
+async fn etcd_snapshot(_: &str) -> Result<Chunks<'static>, Error> {
+    Err(Error::MissingFeature("kubernetes"))
+}

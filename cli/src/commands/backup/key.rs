@@ -4,7 +4,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{Code, proto as pb};
+use cluster_backup::managers::fetch_key;
 use manager::backup::{KEY_COPY, KEY_FILE, key, save_key};
 use raft::{Head, Key};
 
@@ -66,26 +66,16 @@ pub(super) fn find(
 /// The key of the running cluster, if this backup is encrypted with it.
 pub(super) async fn of_cluster_for(head: &Head, global: &Global) -> Option<Key> {
     let client = client(global).await.ok()?.with_deadline(Duration::from_secs(3));
-    fetch(&client, false).await.ok().filter(|it| it.id() == head.key_id)
-}
-
-pub(crate) async fn fetch(client: &api::Client, exported: bool) -> Result<Key, api::Error> {
-    let reply =
-        client.call(async |c| c.cluster().backup_key(pb::BackupKeyRequest { exported }).await).await?;
-    let bytes = reply
-        .key
-        .try_into()
-        .map_err(|_| api::Error::new(Code::Internal, "the managers sent a backup key of the wrong length"))?;
-    Ok(Key::new(bytes))
+    fetch_key(&client, false).await.ok().filter(|it| it.id() == head.key_id)
 }
 
 /// Writes the cluster's key to a file, and only then records that it was exported.
 pub(super) async fn export(path: &Path, global: &Global) -> Result<Key, Failure> {
     let client = client(global).await?;
-    let key = fetch(&client, false).await?;
+    let key = fetch_key(&client, false).await?;
     save_key(path, &key)
         .map_err(|error| Failure::new(format!("cannot write {}", path.display())).cause(error.to_string()))?;
-    Ok(fetch(&client, true).await?)
+    Ok(fetch_key(&client, true).await?)
 }
 
 /// The key for a backup that is about to be taken.
@@ -109,7 +99,7 @@ pub(super) async fn for_new_backup(
     let client = client(global).await?;
     let status = client.status().await?;
     // This does not count as an export, so `doctor` still asks for a copy. The home directory of a pipeline may not last.
-    let key = fetch(&client, false).await?;
+    let key = fetch_key(&client, false).await?;
     let directory = directory()?;
     let path = directory.join(format!("{}-{}.key", model::ClusterId::new(&status.cluster).short(), key.id()));
     let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);

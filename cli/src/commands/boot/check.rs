@@ -1,9 +1,9 @@
 //! Checks `BootService.Manager` before a machine is created. The managers cannot, because they do not know the plugins' options.
 
+use agent::boot::manager;
 use model::Template;
 use spi::boot::{BootData, BootService};
 
-use super::manager;
 use crate::commands::served;
 use crate::report::Failure;
 

@@ -8,11 +8,11 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use agent::boot::manager::file_content;
 use spi::boot::{FILES_DIR, ManagerSetup};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::commands::boot::manager::file_content;
 use crate::commands::served;
 use crate::report::Failure;
 

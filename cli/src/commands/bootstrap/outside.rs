@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use agent::boot::address;
 use api::{Client, proto as pb};
 use model::Allocation;
 use model::joining::Joining;
@@ -18,7 +19,6 @@ use super::follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
 use super::{secrets, seed};
-use crate::commands::boot::address;
 use crate::commands::changes::Declared;
 use crate::commands::{login, manager::configured, request_id, saved_client, token};
 use crate::contexts::{self, Context};

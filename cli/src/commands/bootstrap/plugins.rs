@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use agent::boot::manager;
 use model::ids::LogicalId;
 use spi::Directory;
 use spi::boot::BootData;
 use tempfile::TempDir;
 
 use super::configured::ConfiguredPlugins;
-use crate::commands::boot::manager;
 use crate::commands::{plugin_options, plugins_dir, serve_built_in, served};
 use crate::global::Global;
 use crate::report::Failure;

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use agent::boot::{self, address};
 use model::ids::OF_CHOICE;
 use model::joining::Joining;
 use model::tags::Tags;
@@ -15,7 +16,6 @@ use template::shell_quote;
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
 use super::secrets;
-use crate::commands::boot::{self, address};
 use crate::report::{self, Failure};
 
 /// Where cloud-init and the kernel have this machine's instance ID and host name.

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use api::Client;
+use api::last_backup::LastBackup;
 use blueprint::Cluster;
-use manager::cluster_backup::LastBackup;
+use cluster_backup::names::BackupName;
+use cluster_backup::store::Store;
 use model::Description;
 use serde_json::json;
 
@@ -14,8 +16,6 @@ use super::source::Source;
 use crate::commands::cluster_access::members;
 use crate::commands::cluster_access::ssh::Remote;
 use crate::commands::cluster_backup::credentials::{access_key, lost_with_machine};
-use crate::commands::cluster_backup::names::BackupName;
-use crate::commands::cluster_backup::store::Store;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::client_of;
 use crate::global::Global;

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cluster_backup::archive::Chunks;
+use cluster_backup::local;
+use cluster_backup::names::{self, BackupName};
+use cluster_backup::store::{Store, output_of};
 use futures_util::future::join_all;
 use model::Description;
 use model::objects::cluster::BackupLocation;
 use template::shell_quote;
 
 use crate::commands::cluster_access::ssh::{Remote, without_login_output};
-use crate::commands::cluster_backup::archive::Chunks;
 use crate::commands::cluster_backup::credentials::access_key;
-use crate::commands::cluster_backup::local;
-use crate::commands::cluster_backup::names::{self, BackupName};
-use crate::commands::cluster_backup::store::{Store, output_of};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::report::{self, Failure};
 
@@ -127,7 +127,7 @@ impl Catalog {
     }
 
     /// Reads one of [`Catalog::names`].
-    pub(super) fn open(&self, name: &BackupName) -> Result<Chunks<'_>, Failure> {
+    pub(super) fn open(&self, name: &BackupName) -> Result<Chunks<'_>, cluster_backup::Error> {
         let (place, path) = &self.files[name];
         match &self.places[*place] {
             Place::Storage(store) => Ok(store.read(name)),
@@ -136,7 +136,10 @@ impl Catalog {
     }
 }
 
-pub(super) fn read_from_machine(remote: &Remote, path: &str) -> Result<Chunks<'static>, Failure> {
+pub(super) fn read_from_machine(
+    remote: &Remote,
+    path: &str,
+) -> Result<Chunks<'static>, cluster_backup::Error> {
     let mut command = remote.as_root(&format!("cat {}", shell_quote(path)));
     output_of(&mut command, "cannot download the backup from its machine").map(without_login_output)
 }

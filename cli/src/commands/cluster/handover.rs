@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use agent::boot::{HANDED_OVER, STATE_DIR};
 use api::JoinToken;
 use blueprint::MANAGER_PORT;
 use data_encoding::{BASE64, HEXLOWER};
@@ -19,7 +20,6 @@ use super::account::{Account, Asset, POLL_INTERVAL};
 use super::local_backup::LocalBackup;
 use super::seed::data_directory;
 use super::{program, repair};
-use crate::commands::boot::{HANDED_OVER, STATE_DIR};
 use crate::commands::cluster_access::home::{self, Phase, Record, cannot_use};
 use crate::commands::cluster_access::host_keys;
 use crate::commands::cluster_access::ssh::Remote;

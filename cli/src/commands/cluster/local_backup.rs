@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::path::{Path, PathBuf};
 
+use cluster_backup::archive::{Chunks, Sealed};
+use cluster_backup::history::{self, Site};
+use cluster_backup::names::BackupName;
+use cluster_backup::store::{read_file, write_file};
+use futures_util::{StreamExt, TryStreamExt};
 use model::{ClusterId, tags};
 use raft::{Backup, Key};
 
@@ -11,11 +16,8 @@ use super::account::Asset;
 use super::catalog::Catalog;
 use crate::commands::backup::key;
 use crate::commands::cluster_access::home;
-use crate::commands::cluster_backup::archive::{Chunks, Sealed};
+use crate::commands::cluster_access::ssh::Input;
 use crate::commands::cluster_backup::credentials::key_path;
-use crate::commands::cluster_backup::history::{self, Site};
-use crate::commands::cluster_backup::names::BackupName;
-use crate::commands::cluster_backup::store::{read_file, write_file};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::contexts;
 use crate::report::{self, Failure};
@@ -177,8 +179,8 @@ impl LocalBackup {
             _ => Box::pin(download(file, wanted, key.as_ref(), assets)).await?,
         };
         let path = downloads(&file.name)?.join(&name);
-        let refused = |it: Failure| {
-            Failure { what: format!("cannot restore {name}"), ..it }.remedy(
+        let refused = |error: cluster_backup::Error| {
+            Failure { what: format!("cannot restore {name}"), ..error.into() }.remedy(
                 "choose another backup with --from, or another key with --key-file; nothing was changed",
             )
         };
@@ -194,8 +196,8 @@ impl LocalBackup {
         Ok(Self { name, managers, snapshot_bytes, path, key })
     }
 
-    pub(super) async fn snapshot(&self) -> Result<Chunks<'static>, Failure> {
-        Ok(Sealed::read(read_file(self.path.clone())).await?.snapshot(&self.key))
+    pub(super) async fn snapshot(&self) -> Result<Input<'static>, Failure> {
+        Ok(Sealed::read(read_file(self.path.clone())).await?.snapshot(&self.key).err_into().boxed_local())
     }
 
     /// Removes what was downloaded.

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::last_backup::cluster_in;
 use blueprint::{Orchestrator, group_name};
 use clap::Args;
 use cluster_expand::ExistingGroup;
 use cluster_expand::resolved::SSH_KEY;
-use manager::cluster_backup::cluster_in;
 use model::objects::cluster::Cluster;
 use model::objects::owned;
 use model::secret::SecretName;

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use agent::boot::manager::SOCKET;
 use api::proto::member_request::Order;
 use api::{Client, JoinToken, proto as pb};
 use blueprint::{MANAGER_PORT, api_ports};
@@ -12,7 +13,6 @@ use model::Description;
 use tokio::process::Child;
 
 use super::account::{Asset, summary};
-use crate::commands::boot::manager::SOCKET;
 use crate::commands::cluster_access::connection::cannot_start;
 use crate::commands::cluster_access::docker;
 use crate::commands::cluster_access::home::{self, Phase, Record, is_drill};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use agent::boot::manager::put_units;
 use api::{Client, proto as pb};
 use clap::Args;
 use data_encoding::HEXLOWER;
@@ -14,7 +15,6 @@ use spi::boot::Architecture;
 use super::handover::{read_program, upload_other_programs};
 use super::source::Source;
 use super::{backups, repair};
-use crate::commands::boot::manager::put_units;
 use crate::commands::cluster_access::ssh::Remote;
 use crate::commands::cluster_access::{home, members};
 use crate::commands::cluster_backup::credentials::save_key;

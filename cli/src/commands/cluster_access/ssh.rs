@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blueprint::{Blueprint, Cluster, SshLogin, public_address};
+use cluster_backup::archive::Chunks;
 use futures_util::stream::{self, LocalBoxStream, StreamExt, TryStreamExt};
 use model::Description;
 use spi::Location;
@@ -39,7 +40,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(7200);
 /// How long the standard error is read after `ssh` has exited.
 const STDERR_TIMEOUT: Duration = Duration::from_millis(500);
 
-type Input<'a> = LocalBoxStream<'a, Result<Vec<u8>, Failure>>;
+pub(crate) type Input<'a> = LocalBoxStream<'a, Result<Vec<u8>, Failure>>;
 
 /// What is needed to log in to the machines of one cluster.
 pub(crate) struct Logins<'a> {
@@ -324,7 +325,7 @@ fn last_lines(messages: &[u8]) -> String {
 }
 
 /// The output of a command from [`Remote::as_root`], without what the login shell has printed.
-pub(crate) fn without_login_output(output: Input<'_>) -> Input<'_> {
+pub(crate) fn without_login_output(output: Chunks<'_>) -> Chunks<'_> {
     let mark = format!("{OUTPUT_MARK}\n").into_bytes();
     // Until the mark is found, this has the latest bytes, in which it may have begun.
     let mut pending = Some(Vec::new());

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use api::{Client, proto as pb};
+use cluster_backup::local::Durability;
+use cluster_backup::managers::fetch_key;
+use cluster_backup::store::{AccessKey, Store};
 use model::objects::cluster::{BackupLocation, Backups};
 
-use super::local::Durability;
-use super::store::{AccessKey, Store};
-use crate::commands::backup::key::{self, fetch};
+use crate::commands::backup::key;
 use crate::commands::cluster_access::home::{cannot_use, create_directory};
 use crate::commands::request_id;
 use crate::report::{self, Failure};
@@ -70,10 +71,10 @@ pub(crate) fn key_path(cluster: &str, key_id: &str) -> Result<PathBuf, Failure> 
 
 /// Saves the cluster's backup key on this machine. Returns the sentence that tells the operator.
 pub(crate) async fn save_key(client: &Client, cluster: &str) -> Result<String, Failure> {
-    let key = fetch(client, false).await?;
+    let key = fetch_key(client, false).await?;
     let path = key_path(cluster, &key.id())?;
     create_directory(&path.with_file_name(""))?;
     manager::backup::save_key(&path, &key).map_err(cannot_use(&path))?;
-    fetch(client, true).await?;
+    fetch_key(client, true).await?;
     Ok(format!("a restore needs the key in {}; keep a copy off this machine", path.display()))
 }

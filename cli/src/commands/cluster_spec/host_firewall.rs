@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use agent::boot::firewall::update_script;
 use api::{Client, Code, proto as pb};
 use blueprint::NodePool;
 use futures_util::{StreamExt, stream};
@@ -9,7 +10,6 @@ use model::GroupId;
 use spi::Location;
 
 use super::file::ClusterFile;
-use crate::commands::boot::firewall::update_script;
 use crate::commands::cluster_access::members;
 use crate::commands::request_id;
 use crate::report::Failure;

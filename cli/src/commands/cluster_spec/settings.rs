@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use agent::boot::manager::update_script;
 use api::{Client, proto as pb};
 use cluster_expand::plugin::secret_name;
 use serde_json::json;
@@ -10,7 +11,6 @@ use spi::{KindOption, Setup};
 
 use super::file::ClusterFile;
 use super::providers::{blueprint_of, variables_of};
-use crate::commands::boot::manager::update_script;
 use crate::commands::cluster_access::members;
 use crate::commands::request_id;
 use crate::contexts::write_privately;

@@ -52,6 +52,30 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-web", &["infrakit-model", "infrakit-api"]),
     ("infrakit-autoscale", &["infrakit-model", "infrakit-spi"]),
     (
+        "infrakit-cluster-backup",
+        &[
+            "infrakit-model",
+            "infrakit-template",
+            "infrakit-raft",
+            "infrakit-api",
+            "infrakit-spi",
+            "infrakit-kit",
+            "infrakit-bucket",
+        ],
+    ),
+    (
+        "infrakit-agent",
+        &[
+            "infrakit-model",
+            "infrakit-template",
+            "infrakit-raft",
+            "infrakit-api",
+            "infrakit-spi",
+            "infrakit-kit",
+            "infrakit-cluster-backup",
+        ],
+    ),
+    (
         "infrakit-cli",
         &[
             "infrakit-model",
@@ -62,9 +86,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-kit",
             "infrakit-images",
             "infrakit-blueprint",
-            "infrakit-bucket",
             "infrakit-api",
             "infrakit-cluster-expand",
+            "infrakit-cluster-backup",
+            "infrakit-agent",
             "infrakit-diagnosis",
             "infrakit-manager",
             "infrakit-builtin",

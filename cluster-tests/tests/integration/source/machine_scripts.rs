@@ -13,8 +13,9 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
 #[test]
 fn no_script_installs_a_file_from_its_standard_input() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut found =
-        Vec::from_iter(["cli/src", "manager/src", "plugins"].iter().flat_map(|it| sources(&root.join(it))));
+    let mut found = Vec::from_iter(
+        ["agent", "cli/src", "manager/src", "plugins"].iter().flat_map(|it| sources(&root.join(it))),
+    );
     found.retain(|path| {
         fs::read_to_string(path)
             .expect("text")

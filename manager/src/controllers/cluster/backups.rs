@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use api::last_backup::LastBackup;
 use model::objects::cluster::Backups;
 use model::{GroupId, Millis, Timestamp};
 
-use crate::cluster_backup::{LastBackup, holds_rollout};
+use crate::cluster_backup::holds_rollout;
 use crate::controllers::background::Background;
 use crate::controllers::context::Context;
 use crate::controllers::status::Problem;

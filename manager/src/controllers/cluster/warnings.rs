@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use api::last_backup::{LastBackup, Sighting, location};
 use model::objects::cluster::{Backups, Cluster};
 use model::versions::VERSIONS;
 use model::{Millis, State, Timestamp};
 
-use crate::cluster_backup::{LastBackup, Sighting, are_local, location};
+use crate::cluster_backup::are_local;
 use crate::controllers::status::Problem;
 
 /// For how long a foreign or missing backup is reported. This is the longest `Backups.Interval`.

@@ -1,5 +1,6 @@
 //! The summary of one object of the kind `cluster`.
 
+use api::last_backup::{LastBackup, location};
 use api::{Error, proto as pb};
 use model::boot::BootEnd;
 use model::objects::cluster::{Cluster, NodePool, Orchestrator, PoolSize};
@@ -7,7 +8,6 @@ use model::state::ObjectState;
 use model::status::{SlotState, SlotStatus, slots};
 use model::{GroupState, State};
 
-use crate::cluster_backup::{LastBackup, location};
 use crate::service::group::instance_in;
 use crate::service::{Service, queue};
 

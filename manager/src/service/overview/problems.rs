@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use api::last_backup::cluster_in;
+
 use super::board::BoardBuilder;
 use super::row::{ATTENTION, HEALTHY};
 use super::shared::Board;
-use crate::cluster_backup::cluster_in;
 use crate::controllers::status::{Problem, Problems};
 use crate::service::Service;
 

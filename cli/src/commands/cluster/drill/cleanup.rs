@@ -58,7 +58,7 @@ pub(super) async fn run(file: &ClusterFile) -> Result<String, Failure> {
     if removed.is_err() || !store.list(name).await?.is_empty() {
         let failure =
             Failure::new(format!("the machines are gone, but you have to delete the backups named {name}-*"));
-        return Err(failure.cause(removed.err().map(|it| it.cause).unwrap_or_default()));
+        return Err(failure.cause(removed.err().map(|error| error.cause_text()).unwrap_or_default()));
     }
     let keys = std::fs::read_dir(key_path(name, "")?.with_file_name("")).into_iter().flatten().flatten();
     let keys = keys.filter(|it| it.file_name().to_string_lossy().starts_with(&format!("{name}-")));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use agent::boot::manager::SOCKET;
 use api::proto as pb;
 use blueprint::{NodePool, Orchestrator, group_name};
 use model::Description;
@@ -12,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use super::volume::{APPEND_ROWS, LocalVolume, Rows};
 use super::workload::Workload;
 use super::{child, copy};
-use crate::commands::boot::manager::SOCKET;
 use crate::commands::bootstrap::Growth;
 use crate::commands::cluster::account::{Account, Asset};
 use crate::commands::cluster::session::Session;

@@ -7,27 +7,24 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use api::{Client, Code, proto as pb};
-use futures_util::{StreamExt, TryStreamExt};
-use manager::cluster_backup::{CHECK_REQUEST, LastBackup, VARIABLE, cluster_in, location};
-use model::State;
-use model::failpoints::{Protection, is_left_out};
+use api::last_backup::{CHECK_REQUEST, LastBackup, VARIABLE, cluster_in, location};
+use api::{Addresses, Client, Code, proto as pb};
+use cluster_backup::archive::{Chunks, seal};
+use cluster_backup::history::{History, compare_with_storage};
+use cluster_backup::local::{self, Durability};
+use cluster_backup::managers::{fetch_key, fetch_state};
+use cluster_backup::names::BackupName;
+use cluster_backup::store::{Store, output_of, save};
 use model::objects::cluster::{BackupLocation, Backups};
 use model::secret::SecretName;
-use raft::{Backup, Key};
+use model::{RequestId, State};
+use raft::Backup;
 use serde_json::json;
 use tokio::process::Command;
 
-use super::archive::{Chunks, Sealed, seal};
-use super::history::{History, compare_with_storage};
-use super::local::{self, Durability};
-use super::names::BackupName;
-use super::store::{Store, output_of};
-use crate::commands::boot::manager::SOCKET;
-use crate::commands::cluster_access::home::cannot_use;
-use crate::commands::{addresses, backup, request_id};
-use crate::output;
-use crate::report::{self, Failure};
+use crate::boot::manager::SOCKET;
+use crate::console;
+use crate::error::{Error, cannot_use};
 
 const LOCK: &str = "/run/infrakit-backup.lock";
 /// During an upgrade, a manager of 0.5.0 may be the caller, which never ends its request.
@@ -54,36 +51,16 @@ impl Request {
     }
 }
 
-/// Prints the result as JSON. With `through_socket`, it asks the service for a backup as the leader does.
-pub(crate) async fn run(through_socket: bool) -> Result<(), Failure> {
-    let result = match through_socket {
-        true => manager::cluster_backup::request().await.map(Some),
-        false => serve(Request::read()).await.map_err(in_one_line),
-    };
-    output::raw(json!(result).to_string().as_bytes())
-}
-
-fn in_one_line(failure: Failure) -> String {
-    let mut line = failure.what;
-    for (separator, part) in [(": ", failure.cause), ("; ", failure.remedy)] {
-        if !part.is_empty() {
-            line += separator;
-            line += &part;
-        }
-    }
-    line
-}
-
-fn secret(state: &State, name: &str) -> Result<String, Failure> {
+fn secret(state: &State, name: &str) -> Result<String, Error> {
     let stored = state.secrets.get(&SecretName::new(name));
-    let stored = stored.ok_or_else(|| Failure::new(format!("the secret `{name}` does not exist")))?;
+    let stored = stored.ok_or_else(|| Error::MissingSecret(name.to_owned()))?;
     Ok(String::from_utf8_lossy(stored.value.expose()).into_owned())
 }
 
 /// The directory that this machine uses, if that is lost with the machine.
 ///
 /// 0.5.0 has accepted a temporary directory, in which a backup would not last. Such backups go where they would without `To`.
-async fn local_directory(spec: &Backups) -> Result<Option<&str>, Failure> {
+async fn local_directory(spec: &Backups) -> Result<Option<&str>, Error> {
     match &spec.to {
         BackupLocation::Bucket { .. } => return Ok(None),
         BackupLocation::Directory(path) => match Durability::of(path).await? {
@@ -97,23 +74,27 @@ async fn local_directory(spec: &Backups) -> Result<Option<&str>, Failure> {
     Ok(Some(local::DIRECTORY))
 }
 
-/// Returns the backup that it has taken.
-async fn serve(request: Request) -> Result<Option<LastBackup>, Failure> {
+/// Serves the request on this process's connection. Returns the backup that it has taken.
+///
+/// `etcd_snapshot` is the Kubernetes flavor's, and gets the certificate authority of etcd.
+pub async fn serve(
+    etcd_snapshot: impl AsyncFnOnce(&str) -> Result<Chunks<'static>, cluster_backup::Error>,
+) -> Result<Option<LastBackup>, Error> {
+    let request = Request::read();
     let _lock = std::fs::File::create(LOCK)
         .and_then(|it| it.lock().map(|()| it))
         .map_err(cannot_use(Path::new(LOCK)))?;
-    let client = Client::new(&addresses(SOCKET)?, None)?;
-    let key = backup::key::fetch(&client, false).await?;
-    let encoded = backup::fetch(&client).await?;
-    let Backup { head, state, .. } =
-        Backup::decode(encoded.clone().into()).map_err(|it| Failure::new(it.to_string()))?;
-    let (object, cluster) = cluster_in(&state).ok_or_else(|| Failure::new("no cluster is applied"))?;
-    let spec = cluster.backups.as_ref().ok_or_else(|| Failure::new("the cluster has `Backups: none`"))?;
+    let client = Client::new(&Addresses::parse(SOCKET)?, None)?;
+    let key = fetch_key(&client, false).await?;
+    let encoded = fetch_state(&client).await?;
+    let Backup { head, state, .. } = Backup::decode(encoded.clone().into()).map_err(Error::InvalidState)?;
+    let (object, cluster) = cluster_in(&state).ok_or(Error::NoCluster)?;
+    let spec = cluster.backups.as_ref().ok_or(Error::BackupsDisabled)?;
     let directory = local_directory(spec).await?;
     let [id, access_secret] = Backups::ACCESS_KEY_SECRETS;
     let store = match directory {
         Some(directory) => Store::Directory(directory.into()),
-        None => Store::open(spec, || Ok([secret(&state, id)?, secret(&state, access_secret)?]))?,
+        None => Store::open(spec, || Ok::<_, Error>([secret(&state, id)?, secret(&state, access_secret)?]))?,
     };
     let stored = store.list(&object.spec.key.name).await?;
     let history = History::of(&state);
@@ -144,14 +125,17 @@ async fn serve(request: Request) -> Result<Option<LastBackup>, Failure> {
         local::limit_size(&name).await?;
     }
     let snapshot = match cluster.is_kubernetes() {
-        true => of_etcd(&secret(&state, &format!("kubernetes.{}.etcd-ca", name.cluster))?).await?,
+        true => etcd_snapshot(&secret(&state, &format!("kubernetes.{}.etcd-ca", name.cluster))?).await?,
         false => of_swarm()?,
     };
-    let bytes = save(&store, spec, &name, &key, seal(&key, encoded, snapshot)).await?;
+    let saved = save(&store, spec, &name, &key, seal(&key, encoded, snapshot)).await?;
+    if let Some(error) = &saved.clean_up_error {
+        console::warn(&format!("cannot remove earlier backups: {}", error.cause_text()));
+    }
     if is_limited {
         local::limit_size(&name).await?;
     }
-    let mut last = LastBackup::new(name.to_string(), spec, bytes, head.at, &state);
+    let mut last = LastBackup::new(name.to_string(), spec, saved.bytes, head.at, &state);
     last.local_directory = directory.map(str::to_owned);
     if let Some(previous) = previous {
         last.other_histories = previous.other_histories;
@@ -170,59 +154,37 @@ fn is_current(stored: &[BackupName], next: &BackupName, spec: &Backups) -> bool 
 }
 
 /// With `if_index`, a record that another machine has written meanwhile stays.
-async fn record(client: &Client, last: &LastBackup, if_index: Option<u64>) -> Result<(), Failure> {
+async fn record(client: &Client, last: &LastBackup, if_index: Option<u64>) -> Result<(), Error> {
     let change =
         pb::VariableChange { key: VARIABLE.to_owned(), value: Some(json!(last).to_string()), if_index };
-    let request =
-        pb::ChangeVariablesRequest { request_id: request_id(), changes: vec![change], if_version: None };
+    let request_id = api::request_id_bytes(RequestId(rand::random()));
+    let request = pb::ChangeVariablesRequest { request_id, changes: vec![change], if_version: None };
     match client.call(async |it| it.variables().change(request.clone()).await).await {
         Err(error) if error.code != Code::Conflict || if_index.is_none() => Err(error.into()),
         _ => Ok(()),
     }
 }
 
-/// Writes a backup, reads it back, and only then removes earlier ones. Returns its size.
-pub(super) async fn save(
-    store: &Store,
-    spec: &Backups,
-    name: &BackupName,
-    key: &Key,
-    sealed: Chunks<'_>,
-) -> Result<u64, Failure> {
-    let mut bytes = 0;
-    store.write(name, sealed.inspect_ok(|it| bytes += it.len() as u64).boxed_local()).await?;
-    if let Err(failure) = async { Sealed::read(store.read(name)).await?.verify(key).await }.await
-        && !is_left_out(Protection::BackupReadBack)
-    {
-        let _ = store.remove(name).await;
-        return Err(
-            Failure::new("cannot read the new backup from the storage to verify it").cause(failure.cause)
-        );
+fn of_swarm() -> Result<Chunks<'static>, cluster_backup::Error> {
+    output_of(
+        Command::new("sh").args(["-c", include_str!("backup/copy_swarm.sh")]),
+        "cannot copy the Swarm's state",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_copy_of_a_swarm_blames_autolock_only_if_docker_reports_it() {
+        let error_with = |info: &str| {
+            // The function takes the place of `timeout 30 docker VERB`.
+            let docker = format!("timeout() {{ [ $3 != info ] || {info}; }}");
+            let script = format!("{docker}\n{}", include_str!("backup/copy_swarm.sh"));
+            let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+            assert!(!output.status.success() && output.stdout.is_empty());
+            String::from_utf8(output.stderr).unwrap()
+        };
+        assert!(error_with("echo true /var/lib/docker").contains("--autolock=false"));
+        assert_eq!(error_with("return 124"), "Docker has not reported the Swarm's settings; try again\n");
     }
-    let clean_up = async {
-        for expired in name.supersedes(&store.list(&name.cluster).await?, spec.keep, spec.keep_days) {
-            store.remove(expired).await?;
-        }
-        store.remove_unfinished(|it| it.precedes(name)).await
-    };
-    // The access key may lack the right to delete, so that a compromised cluster cannot remove its backups.
-    if let Err(failure) = clean_up.await {
-        report::warn(&format!("cannot remove earlier backups: {}", failure.cause));
-    }
-    Ok(bytes)
-}
-
-#[cfg(feature = "kubernetes")]
-async fn of_etcd(authority: &str) -> Result<Chunks<'static>, Failure> {
-    let failed = |why: String| Failure::new("cannot take a snapshot of etcd").cause(why);
-    Ok(builtin::etcd_snapshot(authority).await.map_err(failed)?.map_err(failed).boxed_local())
-}
-
-#[cfg(not(feature = "kubernetes"))]
-async fn of_etcd(_: &str) -> Result<Chunks<'static>, Failure> {
-    Err(Failure::new("this build lacks the feature `kubernetes`"))
-}
-
-fn of_swarm() -> Result<Chunks<'static>, Failure> {
-    output_of(Command::new("sh").args(["-c", include_str!("copy_swarm.sh")]), "cannot copy the Swarm's state")
 }

@@ -13,6 +13,6 @@ pub(super) fn step(rules: &str) -> String {
     named_step("set up the firewall", &script(rules, "install_firewall"))
 }
 
-pub(crate) fn update_script(rules: &str) -> String {
+pub fn update_script(rules: &str) -> String {
     script(rules, "update_firewall")
 }

@@ -5,13 +5,12 @@ use std::path::Path;
 
 use template::shell_quote;
 
-use super::names::BackupName;
-use super::store::Store;
-use crate::commands::cluster_access::home::cannot_use;
-use crate::report::Failure;
+use crate::error::{Error, cannot_use};
+use crate::names::BackupName;
+use crate::store::Store;
 
 /// Where a machine keeps its backups without `Backups.To`.
-pub(crate) const DIRECTORY: &str = "/var/lib/infrakit-backups";
+pub const DIRECTORY: &str = "/var/lib/infrakit-backups";
 /// The service has its own /tmp and /var/tmp, which systemd removes when the service ends. The others are in memory.
 const TEMPORARY: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/var/run", "/dev"];
 /// What is mounted here is the machine's own disk.
@@ -21,7 +20,7 @@ const SHARE_OF_FREE_SPACE: u64 = 10;
 
 /// How long the files in a directory last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Durability {
+pub enum Durability {
     /// Until a reboot at most.
     Temporary,
     /// Until the machine is replaced.
@@ -32,16 +31,16 @@ pub(crate) enum Durability {
 
 impl Durability {
     /// Needs no machine.
-    pub(crate) fn is_always_temporary(directory: &str) -> bool {
+    pub fn is_always_temporary(directory: &str) -> bool {
         TEMPORARY.iter().any(|it| Path::new(directory).starts_with(it))
     }
 
     /// Prints what [`Durability::parse`] reads, and fails if the directory does not exist.
-    pub(crate) fn script(directory: &str) -> String {
+    pub fn script(directory: &str) -> String {
         format!("cd {} && pwd -P && findmnt -nr -o FSTYPE,TARGET -T .", shell_quote(directory))
     }
 
-    pub(crate) fn parse(output: &str) -> Option<Self> {
+    pub fn parse(output: &str) -> Option<Self> {
         let mut lines = output.lines();
         let directory = lines.next()?;
         // Of several mounts at one path, the last one is visible.
@@ -56,7 +55,7 @@ impl Durability {
     }
 
     /// That of a directory on this machine.
-    pub(super) async fn of(directory: &str) -> Result<Self, Failure> {
+    pub async fn of(directory: &str) -> Result<Self, Error> {
         if Self::is_always_temporary(directory) {
             return Ok(Self::Temporary);
         }
@@ -69,13 +68,13 @@ impl Durability {
     }
 }
 
-pub(super) fn create_directory() -> Result<(), Failure> {
+pub fn create_directory() -> Result<(), Error> {
     let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(DIRECTORY);
     created.map_err(cannot_use(Path::new(DIRECTORY)))
 }
 
 /// Removes the oldest backups of `own`'s history from [`DIRECTORY`] until the others fit into their share of the disk.
-pub(super) async fn limit_size(own: &BackupName) -> Result<(), Failure> {
+pub async fn limit_size(own: &BackupName) -> Result<(), Error> {
     let directory = Path::new(DIRECTORY);
     let store = Store::Directory(directory.into());
     // The caller holds this machine's lock, so no backup is being written.
@@ -126,8 +125,8 @@ mod tests {
         ] {
             assert_eq!(Durability::parse(output), Some(expected), "{output}");
         }
-        assert_eq!(Durability::of("/").await, Ok(Durability::Machine));
-        assert_eq!(Durability::of("/var/tmp/absent").await, Ok(Durability::Temporary));
+        assert_eq!(Durability::of("/").await.unwrap(), Durability::Machine);
+        assert_eq!(Durability::of("/var/tmp/absent").await.unwrap(), Durability::Temporary);
         assert!(Durability::of("/absent; echo").await.is_err());
     }
 }

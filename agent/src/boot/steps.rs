@@ -12,9 +12,10 @@ use template::shell_quote;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use super::directory::{ADDRESS, Directory, MANAGERS, SCRIPT, cannot_use};
+use super::directory::{ADDRESS, Directory, MANAGERS, SCRIPT};
 use super::{address, firewall, manager};
-use crate::report::Failure;
+use crate::console;
+use crate::error::{Error, cannot_use};
 
 /// For a named step. Another script may not be idempotent, so it runs again only if a reboot has interrupted it.
 const MAX_ATTEMPTS: u32 = 3;
@@ -52,7 +53,7 @@ pub(super) async fn run_all(
     data: &BootData,
     directory: &Directory,
     current: &watch::Sender<String>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, Error> {
     let mut unnamed = 0;
     for (number, script) in scripts_of(data).iter().enumerate() {
         unnamed += usize::from(step_name(script).is_none());
@@ -81,13 +82,13 @@ async fn run_step(
     boots: u32,
     data: &BootData,
     directory: &Directory,
-) -> Result<bool, Failure> {
+) -> Result<bool, Error> {
     let path = directory.log();
     let log =
         OpenOptions::new().create(true).append(true).mode(0o600).open(&path).map_err(cannot_use(&path))?;
     // The console gets only these lines. Its readers need no role in the cluster, and nothing redacts it.
     let note = |text: String| {
-        crate::output::line_of_work(&format!("infrakit: {text}"));
+        console::line(&format!("infrakit: {text}"));
         writeln!(&log, "\ninfrakit: {text}").map_err(cannot_use(&path))
     };
     if boots > MAX_BOOTS {

@@ -8,27 +8,27 @@
 
 use std::collections::BTreeSet;
 
-use manager::cluster_backup::{LastBackup, Sighting, VARIABLE as LAST_BACKUP};
+use api::last_backup::{LastBackup, Sighting, VARIABLE as LAST_BACKUP};
 use model::state::Variable;
 use model::{State, Timestamp};
 use raft::Backup;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::names::{BackupName, FIRST_HISTORY};
+use crate::names::{BackupName, FIRST_HISTORY};
 
 const VARIABLE: &str = "infrakit.backup-history";
 /// Bounds the record of the last backup.
 const MAX_OTHER_HISTORIES: usize = 100;
 
 /// The lineages that have created the cluster's instances at the provider.
-pub(crate) type Site = BTreeSet<u32>;
+pub type Site = BTreeSet<u32>;
 
 /// This is a stored format: add only fields that have a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct History {
-    pub(super) id: String,
+pub struct History {
+    pub id: String,
     /// The lineage of the latest restored backup. All later lineages have run at this site.
     restored_lineage: u32,
     /// What that restore has found at this site.
@@ -38,7 +38,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn of(state: &State) -> Self {
+    pub fn of(state: &State) -> Self {
         let stored = state.variables.get(VARIABLE).and_then(|it| serde_json::from_str(&it.value).ok());
         stored.unwrap_or_else(|| Self {
             id: FIRST_HISTORY.to_owned(),
@@ -49,14 +49,14 @@ impl History {
     }
 
     /// The lowest sequence number that the next backup of this state may have.
-    pub(super) fn next_sequence(&self, state: &State) -> u64 {
+    pub fn next_sequence(&self, state: &State) -> u64 {
         let last = LastBackup::of(state).and_then(|it| BackupName::parse(&it.name));
         last.map_or(0, |it| it.sequence).max(self.sequence) + 1
     }
 }
 
 /// Whether the cluster with this state has run at the site.
-pub(crate) fn has_run_at(state: &State, site: &Site) -> bool {
+pub fn has_run_at(state: &State, site: &Site) -> bool {
     let history = History::of(state);
     let ancestors = state.lineages.earlier.iter().map(|it| it.lineage).chain([state.lineages.now]);
     let mut own = ancestors.filter(|it| *it > history.restored_lineage).chain(history.inherited);
@@ -64,7 +64,7 @@ pub(crate) fn has_run_at(state: &State, site: &Site) -> bool {
 }
 
 /// Gives a backup that is about to be restored at `site` the history of the restored cluster. Returns whether that is a new one.
-pub(crate) fn prepare_restore(backup: &mut Backup, site: &Site, stored: &[BackupName]) -> bool {
+pub fn prepare_restore(backup: &mut Backup, site: &Site, stored: &[BackupName]) -> bool {
     let state = &mut backup.state;
     let old = History::of(state);
     let is_new = !has_run_at(state, site);
@@ -83,7 +83,7 @@ pub(crate) fn prepare_restore(backup: &mut Backup, site: &Site, stored: &[Backup
 }
 
 /// Notes in the record of the last backup whether the storage has lost that backup, and whether a copy of the cluster writes there.
-pub(super) fn compare_with_storage(record: &mut LastBackup, stored: &[BackupName], now: Timestamp) {
+pub fn compare_with_storage(record: &mut LastBackup, stored: &[BackupName], now: Timestamp) {
     let Some(last) = BackupName::parse(&record.name) else { return };
     let sighting = |it: &BackupName| Some(Sighting { name: it.to_string(), at_ms: now.0 });
     // A later backup may have replaced it before that one was recorded.

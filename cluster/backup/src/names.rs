@@ -9,23 +9,23 @@ use jiff::tz::Offset;
 use model::failpoints::{Protection, is_left_out};
 
 /// The history of a cluster that `cluster create` has created, and of every backup of 0.5.0.
-pub(super) const FIRST_HISTORY: &str = "main";
+pub(crate) const FIRST_HISTORY: &str = "main";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const SUFFIX: &str = ".backup";
 const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Such as `prod-20270101T120000Z-main.42-0123456789ab.backup`. Within one history, the order is that of the backups.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct BackupName {
-    pub(crate) cluster: String,
+pub struct BackupName {
+    pub cluster: String,
     /// Tells a cluster from an earlier one with the same name.
-    pub(crate) key_id: String,
-    /// Tells a cluster from its restored copies. See [`super::history`].
-    pub(crate) history: String,
+    pub key_id: String,
+    /// Tells a cluster from its restored copies. See [`crate::history`].
+    pub history: String,
     /// Above that of every earlier backup of the history. It is 0 in the names of 0.5.0, which have only their time.
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// By the machine's wall clock.
-    pub(crate) at: Timestamp,
+    pub at: Timestamp,
 }
 
 impl fmt::Display for BackupName {
@@ -39,7 +39,7 @@ impl fmt::Display for BackupName {
 }
 
 /// Sorts the oldest first, and keeps each history together. Only the order of the histories depends on a clock.
-pub(crate) fn sort(all: &mut [BackupName]) {
+pub fn sort(all: &mut [BackupName]) {
     all.sort();
     let history = |it: &BackupName| (it.key_id.clone(), it.history.clone());
     let latest = BTreeMap::from_iter(all.iter().map(|it| (history(it), it.at)));
@@ -47,7 +47,7 @@ pub(crate) fn sort(all: &mut [BackupName]) {
 }
 
 impl BackupName {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (rest, key_id) = text.strip_suffix(SUFFIX)?.rsplit_once('-')?;
         let (before, last) = rest.rsplit_once('-')?;
         let ((cluster, time), history, sequence) = match last.split_once('.') {
@@ -68,19 +68,19 @@ impl BackupName {
         is_valid.then_some(name)
     }
 
-    pub(super) fn shares_history_with(&self, other: &Self) -> bool {
+    pub(crate) fn shares_history_with(&self, other: &Self) -> bool {
         self.cluster == other.cluster
             && (self.key_id == other.key_id && self.history == other.history
                 || is_left_out(Protection::OwnBackups))
     }
 
     /// Whether this is an earlier backup of the other's history.
-    pub(super) fn precedes(&self, other: &Self) -> bool {
+    pub fn precedes(&self, other: &Self) -> bool {
         self.shares_history_with(other) && (self.sequence, self.at) < (other.sequence, other.at)
     }
 
     /// This name with a number above those of its history in `stored`.
-    pub(super) fn after(self, stored: &[Self]) -> Self {
+    pub fn after(self, stored: &[Self]) -> Self {
         let own = stored.iter().filter(|it| it.shares_history_with(&self));
         let sequence = own.map(|it| it.sequence + 1).fold(self.sequence, Ord::max);
         Self { sequence, ..self }
@@ -94,7 +94,7 @@ impl BackupName {
     ///
     /// Only earlier backups go, so two leaders cannot remove each other's. Only days with a backup count, so neither an outage nor a
     /// wrong clock expires the history.
-    pub(super) fn supersedes<'a>(&self, all: &'a [Self], keep: u32, keep_days: u32) -> Vec<&'a Self> {
+    pub(crate) fn supersedes<'a>(&self, all: &'a [Self], keep: u32, keep_days: u32) -> Vec<&'a Self> {
         let mut days = BTreeSet::from([self.day()]);
         let mut expired = Vec::new();
         for (newer, it) in (1..).zip(all.iter().rev().filter(|it| it.precedes(self))) {

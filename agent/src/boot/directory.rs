@@ -1,10 +1,9 @@
 //! The files by which a boot continues after a reboot. The stub in the user data writes the first of them.
 
 use std::fs::File;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use crate::report::Failure;
+use crate::error::{Error, cannot_use};
 
 /// The fetched boot data, and the script of the current step. Both contain secrets.
 pub(super) const DATA: &str = "data";
@@ -26,13 +25,9 @@ pub(super) struct Directory {
     _lock: File,
 }
 
-pub(super) fn cannot_use(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::new(format!("cannot use {}", path.display())).cause(error.to_string())
-}
-
 impl Directory {
     /// Waits until no other process uses the directory.
-    pub(super) fn lock(path: PathBuf) -> Result<Self, Failure> {
+    pub(super) fn lock(path: PathBuf) -> Result<Self, Error> {
         let lock = File::open(&path).and_then(|it| it.lock().map(|()| it)).map_err(cannot_use(&path))?;
         Ok(Self { path: path.canonicalize().map_err(cannot_use(&path))?, _lock: lock })
     }
@@ -45,13 +40,13 @@ impl Directory {
         self.path.join("log")
     }
 
-    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
+    pub(super) fn read(&self, name: &str) -> Result<String, Error> {
         let path = self.path.join(name);
         std::fs::read_to_string(&path).map(|it| it.trim().to_owned()).map_err(cannot_use(&path))
     }
 
     /// A power cut leaves the old file or the new one. Only the owner can read or run it.
-    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Error> {
         let path = self.path.join(name);
         spi::write_atomically(&path, text, 0o700).map_err(cannot_use(&path))
     }

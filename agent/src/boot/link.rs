@@ -8,7 +8,8 @@ use tokio::time::{sleep, timeout};
 
 use super::directory::{Directory, MANAGERS, OWN_MANAGER};
 use super::log::Tail;
-use crate::report::Failure;
+use crate::console;
+use crate::error::Error;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,10 +22,9 @@ pub(super) struct Link<'a> {
     output: Tail,
 }
 
-fn connect(managers: &str, token: &str) -> Result<Client, Failure> {
-    let invalid = |why: String| Failure::new("the boot token is not valid").cause(why);
-    let token: JoinToken = token.parse().map_err(invalid)?;
-    let tls = tls::newcomer(token.authority).map_err(|it| invalid(it.to_string()))?;
+fn connect(managers: &str, token: &str) -> Result<Client, Error> {
+    let token: JoinToken = token.parse().map_err(|why: String| Error::InvalidToken(why.into()))?;
+    let tls = tls::newcomer(token.authority).map_err(|error| Error::InvalidToken(error.into()))?;
     Ok(Client::with_tls(&Addresses::parse(&managers.replace(' ', ","))?, Some(tls))?)
 }
 
@@ -35,7 +35,7 @@ fn is_refusal(error: &api::Error) -> bool {
 }
 
 impl<'a> Link<'a> {
-    pub(super) fn open(directory: &'a Directory) -> Result<Self, Failure> {
+    pub(super) fn open(directory: &'a Directory) -> Result<Self, Error> {
         let credential =
             pb::BootCredential { token: directory.read("token")?, caller: directory.read("caller")? };
         let managers = directory.read(MANAGERS)?;
@@ -43,14 +43,12 @@ impl<'a> Link<'a> {
         Ok(Self { directory, credential, managers, client, output: Tail::default() })
     }
 
-    pub(super) async fn fetch(&self) -> Result<String, Failure> {
+    pub(super) async fn fetch(&self) -> Result<String, Error> {
         loop {
             match self.client.call(async |it| it.boots().fetch(self.credential.clone()).await).await {
                 Ok(data) => return Ok(data.document),
                 Err(error) if is_refusal(&error) => return Err(error.into()),
-                Err(error) => crate::output::line_of_work(&format!(
-                    "infrakit: cannot fetch the boot steps yet: {error}"
-                )),
+                Err(error) => console::line(&format!("infrakit: cannot fetch the boot steps yet: {error}")),
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -71,7 +69,7 @@ impl<'a> Link<'a> {
     /// The managers forget the token when the member is ready, so a repeated report may be refused.
     pub(super) async fn report_end(&mut self, end: pb::BootReport) {
         while let Some(error) = self.report(end.clone()).await.err().filter(|it| !is_refusal(it)) {
-            crate::output::line_of_work(&format!("infrakit: cannot report the end of the boot yet: {error}"));
+            console::line(&format!("infrakit: cannot report the end of the boot yet: {error}"));
             sleep(RETRY_INTERVAL).await;
         }
     }

@@ -7,8 +7,8 @@ use spi::boot::{Architecture, BootData, FILES_DIR, ManagerSetup};
 use template::shell_quote;
 
 const SCRIPT: &str = include_str!("manager.sh");
-const MANAGER_UNIT: &str = include_str!("../../../../deploy/systemd/infrakit.service");
-const PLUGINS_UNIT: &str = include_str!("../../../../deploy/systemd/infrakit-plugins.service");
+const MANAGER_UNIT: &str = include_str!("../../../deploy/systemd/infrakit.service");
+const PLUGINS_UNIT: &str = include_str!("../../../deploy/systemd/infrakit-plugins.service");
 const UNITS: [(&str, &str); 4] = [
     ("infrakit.service", MANAGER_UNIT),
     ("infrakit-plugins.service", PLUGINS_UNIT),
@@ -17,11 +17,11 @@ const UNITS: [(&str, &str); 4] = [
 ];
 const ENVIRONMENT_FILE: &str = "/etc/infrakit/plugins.env";
 
-pub(crate) const PLUGINS_DIR: &str = "/run/infrakit/plugins";
-pub(crate) const SOCKET: &str = "/var/lib/infrakit/manager.sock";
+pub const PLUGINS_DIR: &str = "/run/infrakit/plugins";
+pub const SOCKET: &str = "/var/lib/infrakit/manager.sock";
 
 /// The `KIND[:NAME]` of each plugin to run, by its name.
-pub(crate) fn plugins<'a>(data: &'a BootData, setup: &'a ManagerSetup) -> BTreeMap<&'a str, &'a str> {
+pub fn plugins<'a>(data: &'a BootData, setup: &'a ManagerSetup) -> BTreeMap<&'a str, &'a str> {
     let named = data.plugins.iter().chain(&setup.plugins).map(String::as_str);
     let all = ["vanilla", "combo"].into_iter().chain(named);
     all.map(|it| (it.split_once(':').map_or(it, |(_, name)| name), it)).collect()
@@ -47,7 +47,7 @@ fn put(path: &str, text: &str, mode: &str) -> String {
 }
 
 /// A call of the shell function `put PATH TEXT MODE` for each systemd unit.
-pub(crate) fn put_units() -> String {
+pub fn put_units() -> String {
     UNITS.map(|(name, text)| put(&format!("/lib/systemd/system/{name}"), text, "644")).concat()
 }
 
@@ -87,10 +87,7 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
 }
 
 /// The script that gives an installed manager's plugins new values, and waits until they serve again.
-pub(crate) fn update_script(
-    variables: &BTreeMap<String, String>,
-    files: &BTreeMap<String, String>,
-) -> String {
+pub fn update_script(variables: &BTreeMap<String, String>, files: &BTreeMap<String, String>) -> String {
     let put = |(name, text): (&String, &String)| {
         let (path, text) = (shell_quote(&format!("{FILES_DIR}/{name}")), shell_quote(&file_content(text)));
         format!("put {path} {text}\n")
@@ -105,7 +102,7 @@ pub(crate) fn update_script(
 }
 
 /// A secret is stored without its last line ending, and OpenSSH refuses a key that lacks it.
-pub(crate) fn file_content(text: &str) -> String {
+pub fn file_content(text: &str) -> String {
     if text.contains('\n') && !text.ends_with('\n') { format!("{text}\n") } else { text.to_owned() }
 }
 

@@ -1,7 +1,8 @@
+use std::io;
 use std::sync::Arc;
 
+use api::last_backup::{LastBackup, VARIABLE};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use manager::cluster_backup::{LastBackup, VARIABLE};
 use model::failpoints::{Protection, leave_out};
 use model::objects::cluster::{BackupLocation, Backups};
 use model::state::Variable;
@@ -9,12 +10,11 @@ use model::{LogIndex, Millis, NodeId, State, Term, Timestamp};
 use raft::{Backup, Identity, Key, Published};
 use rand::{RngExt, SeedableRng};
 
-use super::archive::{Chunks, Sealed, seal};
-use super::history::{History, Site, compare_with_storage, has_run_at, prepare_restore};
-use super::names::BackupName;
-use super::service::save;
-use super::store::Store;
-use crate::report::Failure;
+use crate::Error;
+use crate::archive::{Chunks, Sealed, seal};
+use crate::history::{History, Site, compare_with_storage, has_run_at, prepare_restore};
+use crate::names::BackupName;
+use crate::store::{Store, save};
 
 const HOUR: i64 = 3600;
 
@@ -46,7 +46,7 @@ fn name(second: i64, key_id: &str) -> BackupName {
     }
 }
 
-async fn verify(file: &[u8], key: &Key) -> Result<u64, Failure> {
+async fn verify(file: &[u8], key: &Key) -> Result<u64, Error> {
     Ok(Sealed::read(chunks(file, 4099)).await?.verify(key).await?.1)
 }
 
@@ -55,12 +55,12 @@ async fn a_snapshot_of_several_frames_is_read_back_whole() {
     let (key, snapshot) = (Key::draw(), b"planted".repeat(400_000));
     let file = seal(&key, state(), chunks(&snapshot, 2_000_000)).try_concat().await.unwrap();
     assert!(!file[..9999].windows(7).any(|it| it == b"planted"));
-    assert_eq!(verify(&file, &key).await, Ok(snapshot.len() as u64));
+    assert_eq!(verify(&file, &key).await.unwrap(), snapshot.len() as u64);
     assert!(
         Sealed::read(chunks(&file, 70_001)).await.unwrap().snapshot(&key).try_concat().await.unwrap()
             == snapshot
     );
-    assert!(verify(&file, &Key::draw()).await.unwrap_err().cause.contains(&key.id()));
+    assert!(verify(&file, &Key::draw()).await.unwrap_err().cause_text().contains(&key.id()));
 }
 
 #[tokio::test]
@@ -200,7 +200,11 @@ async fn simulate_retention() -> Result<(), &'static str> {
             let fault = if restores { 2 } else { chance.random_range(0..3) };
             let sealed = match fault {
                 0 => seal(&key, encoded, chunks(b"data", 2)).take(3).boxed_local(),
-                1 => seal(&key, encoded, stream::iter([Err(Failure::new("etcd has stopped"))]).boxed_local()),
+                1 => seal(
+                    &key,
+                    encoded,
+                    stream::iter([Err(Error::Read(io::Error::other("etcd has stopped")))]).boxed_local(),
+                ),
                 _ => seal(&key, encoded, chunks(b"data", 2)),
             };
             let is_saved = save(&store, &spec, &new, &key, sealed).await.is_ok();
@@ -231,18 +235,4 @@ async fn simulate_retention() -> Result<(), &'static str> {
         }
     }
     Ok(())
-}
-
-#[test]
-fn a_copy_of_a_swarm_blames_autolock_only_if_docker_reports_it() {
-    let error_with = |info: &str| {
-        // The function takes the place of `timeout 30 docker VERB`.
-        let docker = format!("timeout() {{ [ $3 != info ] || {info}; }}");
-        let script = format!("{docker}\n{}", include_str!("copy_swarm.sh"));
-        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-        assert!(!output.status.success() && output.stdout.is_empty());
-        String::from_utf8(output.stderr).unwrap()
-    };
-    assert!(error_with("echo true /var/lib/docker").contains("--autolock=false"));
-    assert_eq!(error_with("return 124"), "Docker has not reported the Swarm's settings; try again\n");
 }

@@ -16,9 +16,9 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::report::{self, Failure};
+use crate::error::{Defect, Error};
 
-pub(crate) type Chunks<'a> = LocalBoxStream<'a, Result<Vec<u8>, Failure>>;
+pub type Chunks<'a> = LocalBoxStream<'a, Result<Vec<u8>, Error>>;
 
 const MAGIC: &[u8] = b"INFRAKIT CLUSTER BACKUP 1\n";
 const KEY_ID_BYTES: usize = 12;
@@ -65,20 +65,16 @@ impl Cipher {
     }
 }
 
-pub(super) fn chunks_of<'a>(reader: impl AsyncRead + Unpin + 'a) -> Chunks<'a> {
+pub(crate) fn chunks_of<'a>(reader: impl AsyncRead + Unpin + 'a) -> Chunks<'a> {
     let chunks = stream::try_unfold(reader, |mut reader| async {
         let mut data = Vec::with_capacity(MAX_DATA_BYTES);
         Ok((reader.read_buf(&mut data).await? > 0).then_some((data, reader)))
     });
-    chunks
-        .map_err(|it: std::io::Error| {
-            Failure::new("cannot read the data of the backup").cause(it.to_string())
-        })
-        .boxed_local()
+    chunks.map_err(Error::Read).boxed_local()
 }
 
 /// The caller must stop at the first error. `state` is an encoded [`Backup`].
-pub(super) fn seal<'a>(key: &Key, state: Vec<u8>, snapshot: Chunks<'a>) -> Chunks<'a> {
+pub fn seal<'a>(key: &Key, state: Vec<u8>, snapshot: Chunks<'a>) -> Chunks<'a> {
     let header = [MAGIC, key.id().as_bytes(), &rand::random::<[u8; SALT_BYTES]>()].concat();
     let mut cipher = Cipher::new(key, &header);
     let one = |part, data| stream::once(ready(Ok((part, data))));
@@ -88,12 +84,8 @@ pub(super) fn seal<'a>(key: &Key, state: Vec<u8>, snapshot: Chunks<'a>) -> Chunk
         .boxed_local()
 }
 
-fn unusable(why: impl Into<String>) -> Failure {
-    Failure::new("the backup is not usable").cause(why).exit(report::INVALID_FILE)
-}
-
 /// A backup whose header has been read.
-pub(crate) struct Sealed<'a> {
+pub struct Sealed<'a> {
     header: Vec<u8>,
     source: Chunks<'a>,
     chunk: Vec<u8>,
@@ -101,25 +93,25 @@ pub(crate) struct Sealed<'a> {
 }
 
 impl<'a> Sealed<'a> {
-    pub(crate) async fn read(source: Chunks<'a>) -> Result<Self, Failure> {
+    pub async fn read(source: Chunks<'a>) -> Result<Self, Error> {
         let mut sealed = Self { header: Vec::new(), source, chunk: Vec::new(), used: 0 };
         sealed.header = sealed.take(MAGIC.len() + KEY_ID_BYTES + SALT_BYTES).await?;
         if !sealed.header.starts_with(MAGIC) || !sealed.key_id().bytes().all(|it| it.is_ascii_hexdigit()) {
-            return Err(unusable("it is not a cluster's backup, or a later release has written it"));
+            return Err(Defect::UnknownFormat.into());
         }
         Ok(sealed)
     }
 
-    pub(crate) fn key_id(&self) -> String {
+    pub fn key_id(&self) -> String {
         String::from_utf8_lossy(&self.header[MAGIC.len()..][..KEY_ID_BYTES]).into_owned()
     }
 
-    async fn take(&mut self, length: usize) -> Result<Vec<u8>, Failure> {
+    async fn take(&mut self, length: usize) -> Result<Vec<u8>, Error> {
         let mut taken = Vec::with_capacity(length);
         while taken.len() < length {
             if self.used == self.chunk.len() {
                 (self.chunk, self.used) = (Vec::new(), 0);
-                self.chunk = self.source.try_next().await?.ok_or_else(|| unusable("it is truncated"))?;
+                self.chunk = self.source.try_next().await?.ok_or(Defect::Truncated)?;
             }
             let end = self.chunk.len().min(self.used + length - taken.len());
             taken.extend_from_slice(&self.chunk[self.used..end]);
@@ -129,50 +121,50 @@ impl<'a> Sealed<'a> {
     }
 
     /// `None` after the last.
-    async fn next_frame(&mut self, cipher: &mut Cipher) -> Result<Option<(u8, Vec<u8>)>, Failure> {
+    async fn next_frame(&mut self, cipher: &mut Cipher) -> Result<Option<(u8, Vec<u8>)>, Error> {
         let length =
             u32::from_le_bytes(self.take(4).await?.try_into().expect("four bytes were taken")) as usize;
-        let damaged = || unusable("it is damaged");
         if length > MAX_FRAME_BYTES {
-            return Err(damaged());
+            return Err(Defect::Damaged.into());
         }
         let (mut data, nonce) = (self.take(length).await?, cipher.next_nonce());
-        let length = cipher.key.open_in_place(nonce, Aad::empty(), &mut data).map_err(|_| damaged())?.len();
+        let length =
+            cipher.key.open_in_place(nonce, Aad::empty(), &mut data).map_err(|_| Defect::Damaged)?.len();
         data.truncate(length);
-        let part = data.pop().ok_or_else(damaged)?;
+        let part = data.pop().ok_or(Defect::Damaged)?;
         Ok((part != END).then_some((part, data)))
     }
 
     /// Authenticates all of it. Returns the managers' state, and the size of the snapshot.
-    pub(crate) async fn verify(mut self, key: &Key) -> Result<(Backup, u64), Failure> {
+    pub async fn verify(mut self, key: &Key) -> Result<(Backup, u64), Error> {
         if key.id() != self.key_id() {
-            return Err(unusable(format!("it needs the key {}, and yours is {}", self.key_id(), key.id())));
+            return Err(Defect::WrongKey { needed: self.key_id(), given: key.id() }.into());
         }
         let (mut cipher, mut state, mut size) = (Cipher::new(key, &self.header), Vec::new(), 0);
         while let Some((part, data)) = self.next_frame(&mut cipher).await? {
             match part {
                 STATE => state.extend_from_slice(&data),
                 SNAPSHOT => size += data.len() as u64,
-                _ => return Err(unusable("a later release has written it; use that release of `infrakit`")),
+                _ => return Err(Defect::UnknownPart.into()),
             }
         }
-        Ok((Backup::decode(state.into()).map_err(|it| unusable(it.to_string()))?, size))
+        Ok((Backup::decode(state.into()).map_err(Defect::State)?, size))
     }
 
     /// The managers' state, without reading the snapshot after it.
-    pub(crate) async fn state(mut self, key: &Key) -> Result<Backup, Failure> {
+    pub async fn state(mut self, key: &Key) -> Result<Backup, Error> {
         let mut cipher = Cipher::new(key, &self.header);
         let mut state = Vec::new();
         while let Some((STATE, data)) = self.next_frame(&mut cipher).await? {
             state.extend_from_slice(&data);
         }
-        Backup::decode(state.into()).map_err(|it| unusable(it.to_string()))
+        Ok(Backup::decode(state.into()).map_err(Defect::State)?)
     }
 
-    pub(crate) fn snapshot(self, key: &Key) -> Chunks<'a> {
+    pub fn snapshot(self, key: &Key) -> Chunks<'a> {
         let frames =
             stream::try_unfold((Cipher::new(key, &self.header), self), |(mut cipher, mut sealed)| async {
-                Ok::<_, Failure>(sealed.next_frame(&mut cipher).await?.map(|it| (it, (cipher, sealed))))
+                Ok::<_, Error>(sealed.next_frame(&mut cipher).await?.map(|it| (it, (cipher, sealed))))
             });
         frames.try_filter_map(|(part, data)| ready(Ok((part == SNAPSHOT).then_some(data)))).boxed_local()
     }
