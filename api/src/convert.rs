@@ -123,7 +123,7 @@ pub fn spec_of_any_size(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
     let ids = spec.logical_ids.iter().map(LogicalId::new).collect();
     let size = spec.size.filter(|_| !spec.keep_size);
     let (allocation, size_limits) =
-        Allocation::with_limits(size, ids, (spec.min_size, spec.max_size)).map_err(first)?;
+        model::spec::check_limited_allocation(size, ids, (spec.min_size, spec.max_size)).map_err(first)?;
     let part = |part: Option<pb::Part>, which: &str| {
         let part = part.ok_or_else(|| wrong(format!("group `{}` has no {which} plugin", spec.id)))?;
         let (plugin, major) = PluginName::with_major(&part.plugin).map_err(|why| wrong(why.to_string()))?;

@@ -5,15 +5,14 @@
 //! last step, servers also present the new authority's certificate signed by the old one, for peers that
 //! trust only the old one.
 
-pub mod redaction;
-pub mod secret;
-
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::ids::{Generation, GroupId, InstanceId, LogIndex, Slot};
 use crate::time::{Millis, Timestamp};
+
+pub use types::secret::{self, Secret, redaction};
 
 /// A role. Each user role includes the ones before it; the last is for managers only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,27 +54,6 @@ impl FromStr for Role {
             .into_iter()
             .find(|role| role.as_str() == text)
             .ok_or_else(|| format!("`{text}` is not a role: use viewer, operator, admin or manager"))
-    }
-}
-
-/// Bytes that are never printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Arc<[u8]>);
-
-impl Secret {
-    pub fn new(bytes: impl Into<Arc<[u8]>>) -> Self {
-        Self(bytes.into())
-    }
-
-    /// The bytes themselves.
-    pub fn expose(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(secret)")
     }
 }
 

@@ -1,57 +1,15 @@
 //! The boot service: a machine fetches its boot data from the managers, and reports how its boot has ended.
 
 use imbl::{OrdMap, OrdSet};
-use serde_json::Value;
 
 use crate::access::{BadToken, Seat, Secret, TokenId};
 use crate::ids::InstanceRef;
-use crate::part::Opaque;
 use crate::time::{Millis, Timestamp};
 
-/// The flavor property that turns the boot service on. The managers read it themselves, also inside a `combo`.
-pub const PROPERTY: &str = "BootService";
+pub use types::boot::{ADDRESS_CHECK, PROPERTY, runs_manager, settings_in};
 
-/// The name of a boot step that fails only if a download site refuses the machine's address, so that another machine may succeed.
-pub const ADDRESS_CHECK: &str = "check the download sites";
-/// How many machines in a row are replaced for that. After these, the cause is probably not the address.
+/// How many machines in a row are replaced because [`ADDRESS_CHECK`] has failed. After these, the cause is probably not the address.
 pub const MAX_BLOCKED_MACHINES: usize = 2;
-
-/// Every value of [`PROPERTY`] in a flavor's properties. A valid spec has at most one.
-pub fn settings_in(properties: &Opaque) -> Vec<Value> {
-    let mut found = Vec::new();
-    if has_name(properties, PROPERTY) {
-        collect(serde_json::from_str(properties.as_json()).unwrap_or_default(), &mut found);
-    }
-    found
-}
-
-/// Whether these flavor properties have `BootService.Manager`.
-pub fn runs_manager(properties: &Opaque) -> bool {
-    let is_manager =
-        |(key, value): (&String, &Value)| key.eq_ignore_ascii_case("Manager") && value.is_object();
-    has_name(properties, "Manager")
-        && settings_in(properties).iter().filter_map(Value::as_object).flatten().any(is_manager)
-}
-
-/// Avoids parsing the properties of most groups. Plugins accept names in any case.
-fn has_name(properties: &Opaque, name: &str) -> bool {
-    properties.as_json().split('"').any(|it| it.eq_ignore_ascii_case(name))
-}
-
-fn collect(value: Value, found: &mut Vec<Value>) {
-    match value {
-        Value::Array(items) => items.into_iter().for_each(|it| collect(it, found)),
-        Value::Object(fields) => {
-            for (key, value) in fields {
-                match key.eq_ignore_ascii_case(PROPERTY) && value.is_object() {
-                    true => found.push(value),
-                    false => collect(value, found),
-                }
-            }
-        }
-        _ => {}
-    }
-}
 
 /// The boot of one machine. A member without a record counts as booted, so an unfinished one stays as long as its member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,27 +104,5 @@ impl Boots {
         attempts
             .map(|(_, token)| (token, &self.by_token[token]))
             .max_by_key(|(_, it)| (it.end == Some(BootEnd::Finished), it.caller.is_some(), it.expires))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_property_counts_and_not_text_that_resembles_it() {
-        for (json, settings, manager) in [
-            (r#"{"BootService":{}}"#, 1, false),
-            (r#"[{"Plugin":"vanilla","Properties":{"bootservice":{"MANAGER":{}}}}]"#, 1, true),
-            (r#"{"BootService":{"Manager":null},"Manager":{}}"#, 1, false),
-            (r#"{"Tags":{"BootService":"Manager"},"Init":["{\"BootService\":{\"Manager\":{}}}"]}"#, 0, false),
-        ] {
-            let properties = Opaque::from_json(json);
-            assert_eq!(
-                (settings_in(&properties).len(), runs_manager(&properties)),
-                (settings, manager),
-                "{json}"
-            );
-        }
     }
 }

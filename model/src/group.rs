@@ -2,7 +2,6 @@
 
 pub(crate) mod awake;
 pub mod bounds;
-mod fingerprint;
 pub mod forecast;
 pub mod intent;
 pub mod next;

@@ -12,21 +12,11 @@ mod chance;
 pub mod command;
 pub mod draft;
 pub mod event;
-pub mod failpoints;
 mod group;
-pub mod ids;
-pub mod limits;
 mod managers;
 pub mod objects;
-pub mod part;
-pub mod plugin;
-pub mod problem;
 pub mod state;
-pub mod tags;
 pub mod terraform;
-pub mod text;
-pub mod time;
-pub mod versions;
 
 pub use access::Role;
 pub use access::{redaction, secret};
@@ -44,8 +34,11 @@ pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,
     ObjectKey, PluginName, RequestId, Revision, Slot, Term,
 };
-pub use managers::{joining, lineage, membership, quorum, retirement};
+pub use managers::{membership, quorum, retirement};
 pub use part::{Opaque, Part};
 pub use problem::{Problem, Problems};
 pub use state::{GroupState, State};
 pub use time::{Millis, Timestamp};
+pub use types::{
+    failpoints, ids, joining, limits, lineage, part, plugin, problem, tags, text, time, versions,
+};

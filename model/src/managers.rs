@@ -1,7 +1,5 @@
 //! The managers: membership, quorum, lineage, and how the members of a group join as managers.
 
-pub mod joining;
-pub mod lineage;
 pub mod membership;
 pub mod quorum;
 pub mod retirement;

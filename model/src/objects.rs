@@ -13,7 +13,7 @@ pub mod ingress;
 pub mod inventory;
 pub mod owned;
 pub mod pool;
-pub mod reference;
+mod references;
 pub mod resource;
 mod source;
 mod spec;
@@ -30,7 +30,8 @@ use crate::problem::{Problem, bounded};
 
 pub use field::Field;
 pub use source::{GroupSource, Observer};
-pub use spec::{Kind, ObjectSpec, Relations, Target};
+pub use spec::{Kind, ObjectSpec, Relations};
+pub use types::reference::{self, Target};
 
 /// Every kind but `group`.
 pub const KINDS: &[&Kind] = &[
@@ -102,7 +103,7 @@ pub fn check(
                 root.wrong(format!("`{}` is not a valid name for a cluster", key.name), remedy);
             }
             relations = (kind.check)(&root);
-            reference::check(&root, &key, &mut relations);
+            references::check(&root, &key, &mut relations);
             root.each_text(&mut |field, text| {
                 crate::text::near_miss(text, true)
                     .into_iter()

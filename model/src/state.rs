@@ -62,7 +62,7 @@ use crate::answer::{Answer, Refusal};
 use crate::command::{Actor, Change, Command, Manager, Verb};
 use crate::event::Event;
 use crate::ids::{ClusterId, GroupId, LogId, LogIndex, NodeId, PluginName, RequestId, Revision};
-use crate::managers::lineage::Lineages;
+use crate::lineage::Lineages;
 use crate::objects::Target;
 use crate::terraform::{StateName, StoredState};
 use crate::time::Timestamp;

@@ -57,7 +57,7 @@ fn resized(state: &State, request: &pb::ScaleRequest) -> Result<GroupSpec, Error
         )
         .remedy("change LogicalIDs in the spec and apply it; nothing was changed"));
     }
-    let allocation = Allocation::new(Some(request.size), Vec::new())
+    let allocation = model::spec::check_allocation(Some(request.size), Vec::new())
         .map_err(|wrong| api::refused_spec(name, &wrong[0]))?;
     Ok(GroupSpec { allocation, ..(*group.spec).clone() })
 }

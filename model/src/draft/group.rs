@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::notes::{Notes, join};
-use super::reader::{Fields, Reader};
-use super::spot::Spot;
-use super::tree::{Key, Node, Tree, Value};
+use types::document::notes::{Notes, join};
+use types::document::spot::Spot;
+use types::document::tree::{Key, Node, Tree, Value};
+
+use super::reader::{Declared, Fields, Reader};
 use crate::group::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 use crate::ids::{GroupId, LogicalId, ObjectKey, ObjectKind, PluginName};
 use crate::objects;
@@ -13,8 +14,8 @@ use crate::part::{Opaque, Part};
 use crate::problem::Place;
 
 /// Adds the groups of one document to `specs`.
-pub(super) fn decode(tree: &Tree, notes: &mut Notes, specs: &mut Vec<GroupSpec>) {
-    let mut reader = Reader { tree, notes };
+pub(super) fn decode(tree: &Tree, notes: &mut Notes, declared: &mut Declared, specs: &mut Vec<GroupSpec>) {
+    let mut reader = Reader { tree, notes, declared };
     match &tree.root.value {
         Value::Sequence(items) => {
             reader.agrees(&tree.root, "");
@@ -28,7 +29,8 @@ pub(super) fn decode(tree: &Tree, notes: &mut Notes, specs: &mut Vec<GroupSpec>)
 
 /// The fields of a map as JSON, under the names that are known.
 pub(super) fn decode_map(tree: &Tree, known: &[&'static str], notes: &mut Notes) -> String {
-    let mut reader = Reader { tree, notes };
+    let mut declared = Declared::default();
+    let mut reader = Reader { tree, notes, declared: &mut declared };
     let found = reader.fields(&tree.root, "", known).map(|fields| fields.found).unwrap_or_default();
     for (name, value) in &found {
         reader.notes.opaque(value, name);
@@ -97,7 +99,7 @@ impl<'a> Reader<'a> {
 
     fn declare(&mut self, key: ObjectKey, node: &Node, path: &str) {
         let twice = format!("the {key} is declared twice");
-        if !self.notes.names.insert(key) {
+        if !self.declared.names.insert(key) {
             self.notes.wrong(node.place, path, twice, "remove or rename one of the declarations");
         }
     }
@@ -112,7 +114,7 @@ impl<'a> Reader<'a> {
         }
         match super::object::decode(self.tree, key, (node, path), names.map(|it| fields.get(it))) {
             Ok((spec, warnings)) => {
-                self.notes.objects.push(spec);
+                self.declared.objects.push(spec);
                 self.notes.warnings.extend(warnings);
             }
             Err(problems) => self.notes.problems.extend(problems),
@@ -302,7 +304,7 @@ impl<'a> Reader<'a> {
             None => Vec::new(),
             Some(node) => self.logical_ids(node, &join(path, "LogicalIDs"))?,
         };
-        let errors = match Allocation::with_limits(size, ids, limits) {
+        let errors = match crate::group::spec::check_limited_allocation(size, ids, limits) {
             Ok(allocation) => return Some(allocation),
             Err(errors) => errors,
         };
@@ -360,7 +362,7 @@ impl<'a> Reader<'a> {
             );
         }
         let properties = fields.get("Properties").cloned().map(Arc::new);
-        self.notes.parts.push(Spot { place: node.place, path: path.to_owned(), properties });
+        self.declared.parts.push(Spot { place: node.place, path: path.to_owned(), properties });
         let text = self.text(&fields, path, "Plugin")?;
         let properties = match fields.get("Properties") {
             None => Opaque::null(),

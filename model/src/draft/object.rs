@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
-use super::spot;
-use super::tree::{Node, Tree};
+use types::document::spot;
+use types::document::tree::{Node, Tree};
+
 use crate::ids::ObjectKey;
 use crate::objects::{self, ObjectSpec};
 use crate::problem::Problem;

@@ -1,7 +1,14 @@
 //! Reads typed values and known fields from a tree.
 
-use super::notes::{Notes, join};
-use super::tree::{Node, Tree, Value};
+use std::collections::BTreeSet;
+
+use types::document::notes::{Notes, join};
+use types::document::spot::Spot;
+use types::document::tree::{Node, Tree, Value};
+
+use crate::ids::ObjectKey;
+use crate::objects::ObjectSpec;
+use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Place, nearest};
 use crate::time::Millis;
 
@@ -12,9 +19,22 @@ const OPAQUE: [&str; 3] = ["Properties", "Options", "Tags"];
 const KUBERNETES_NAMES: [(&str, &str); 3] =
     [("spec", "properties"), ("apiVersion", "version"), ("replicas", "Size")];
 
+/// What the documents of a file have declared, apart from the specs of groups.
+#[derive(Default)]
+pub(super) struct Declared {
+    /// The instances and flavors, in the order in which they are read.
+    pub(super) parts: Vec<Spot>,
+    /// The valid objects other than groups.
+    pub(super) objects: Vec<ObjectSpec>,
+    pub(super) takeovers: Vec<Takeover>,
+    /// What the file has declared so far.
+    pub(super) names: BTreeSet<ObjectKey>,
+}
+
 pub(super) struct Reader<'a> {
     pub(super) tree: &'a Tree,
     pub(super) notes: &'a mut Notes,
+    pub(super) declared: &'a mut Declared,
 }
 
 /// The values of a map by the names that are known.

@@ -1,8 +1,9 @@
 //! How a group is updated and healed, decoded from a tree.
 
-use super::notes::join;
+use types::document::notes::join;
+use types::document::tree::{Node, Value};
+
 use super::reader::{Fields, Reader};
-use super::tree::{Node, Value};
 use crate::group::spec::{
     Allocation, Amount, Canary, Healing, HealthGate, OnFailure, Updating, Window, Windows,
 };

@@ -1,8 +1,9 @@
 //! Reads `metadata.renamedFrom` and `metadata.import`.
 
-use super::notes::join;
+use types::document::notes::join;
+use types::document::tree::{Node, Value};
+
 use super::reader::{Fields, Reader};
-use super::tree::{Node, Value};
 use crate::ids::ObjectKey;
 use crate::objects;
 use crate::objects::takeover::{Import, Takeover};
@@ -15,7 +16,7 @@ impl<'a> Reader<'a> {
             .map(|it| self.imports(&key, it, &join(path, "import")))
             .unwrap_or_default();
         if renamed_from.is_some() || !imports.is_empty() {
-            self.notes.takeovers.push(Takeover { key, renamed_from, imports });
+            self.declared.takeovers.push(Takeover { key, renamed_from, imports });
         }
     }
 

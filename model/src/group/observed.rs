@@ -2,7 +2,6 @@
 
 mod backoff;
 mod compared;
-mod compressed;
 mod health;
 mod listing;
 mod service;
@@ -16,10 +15,11 @@ use crate::ids::{InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::time::Timestamp;
 
 pub use backoff::{Absence, Backoff, Refusals, Trouble, Unsure};
-pub use compressed::Compressed;
-pub use health::{Flaps, Health, HealthSample};
-pub use listing::{Description, InstanceState, Item, Items, Listing, ListingHistory, RunStatus};
+pub use health::{Flaps, HealthSample};
+pub use listing::{Listing, ListingHistory};
 pub use service::Service;
+pub use types::Health;
+pub use types::description::{Compressed, Description, InstanceState, Item, Items, RunStatus};
 pub use view::{Scope, Seen, View};
 
 /// A listing that may show all that a group had before it was declared again.

@@ -1,20 +1,19 @@
 //! The desired state, as a user declares it. Valid by type: a [`GroupSpec`] need not be checked again.
 
-mod allocation;
 mod check;
 mod updating;
 mod window;
 
 use crate::ids::{GroupId, ObjectKey};
 use crate::limits::{
-    BOOTS_WITHIN, GROUPS_ASKED_AT_REST, HEALTH_AT_REST, ILL_AT_ONCE, NAMED_GONE, UNHEALTHY_FOR,
+    BOOTS_WITHIN, GROUPS_ASKED_AT_REST, HEALTH_AT_REST, ILL_AT_ONCE, MAX_MEMBERS, MAX_SPEC_BYTES, NAMED_GONE,
+    UNHEALTHY_FOR,
 };
-use crate::part::Part;
 use crate::problem::counted;
 use crate::time::Millis;
 
-pub use allocation::{Allocation, SizeLimits};
-pub use check::SpecError;
+pub use check::{SpecError, check_allocation, check_limited_allocation};
+pub use types::{Allocation, SizeLimits, Template};
 pub use updating::{Amount, Canary, Disruption, HealthGate, OnFailure, Updating};
 pub(crate) use window::time_of_week;
 pub use window::{Window, Windows};
@@ -56,33 +55,6 @@ impl Spec {
 impl From<GroupSpec> for Spec {
     fn from(group: GroupSpec) -> Self {
         Spec::Group(group)
-    }
-}
-
-/// What determines an instance. Two members are alike when their templates have the same fingerprint.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Template {
-    pub instance: Part,
-    pub flavor: Part,
-}
-
-impl Template {
-    /// The instance property with the machine types that a plugin orders when the first is not available. It says nothing about a
-    /// machine that exists, so changing it replaces none.
-    pub const FALLBACK_TYPES: &str = "FallbackTypes";
-
-    /// Whether the two instance parts are equal, apart from [`Self::FALLBACK_TYPES`].
-    pub fn has_instance_of(&self, other: &Self) -> bool {
-        let without_fallbacks = |it: &Part| {
-            let mut properties: serde_json::Value = serde_json::from_str(it.properties.as_json()).ok()?;
-            properties.as_object_mut()?.remove(Self::FALLBACK_TYPES);
-            Some(properties)
-        };
-        let [own, other] = [&self.instance, &other.instance];
-        own == other
-            || own.plugin == other.plugin
-                && [own, other].iter().any(|it| it.properties.as_json().contains(Self::FALLBACK_TYPES))
-                && without_fallbacks(own).is_some_and(|it| Some(it) == without_fallbacks(other))
     }
 }
 
@@ -178,12 +150,8 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
-    /// The largest spec that is accepted, in bytes of its opaque properties: a Raft entry must stay
-    /// far below the message limit of the peers' transport.
-    pub const LARGEST: usize = 512 * 1024;
-
-    /// The largest group: the listing of a larger one takes longer than the second between two listings.
-    pub const MOST_MEMBERS: u32 = 100_000;
+    pub const LARGEST: usize = MAX_SPEC_BYTES;
+    pub const MOST_MEMBERS: u32 = MAX_MEMBERS;
 
     /// The other spec with what a rollout of this one brings: the size and the rules stay.
     #[must_use]

@@ -9,6 +9,8 @@ use crate::ids::PluginName;
 use crate::part::{Opaque, Part};
 use crate::time::Millis;
 
+pub use types::site::{SITE_PREFIX, is_host_name, site};
+
 pub(super) const KIND: Kind = Kind {
     name: "ingress",
     plugins: |root| {
@@ -76,24 +78,6 @@ pub struct HealthCheck {
 /// The claim on a route.
 pub fn claim(balancer: &PluginName, port: u32) -> String {
     format!("port {port} of {balancer}")
-}
-
-/// What follows the slash in the name of a [`site`], before the host name.
-pub const SITE_PREFIX: &str = "vhost:";
-
-/// The name under which a load balancer has the routes of one host name. To an ingress, that is a load balancer of its own.
-pub fn site(balancer: &PluginName, host: &str) -> PluginName {
-    PluginName::new(format!("{balancer}/{SITE_PREFIX}{host}"))
-}
-
-/// Whether the text is a host name in lower case.
-pub fn is_host_name(text: &str) -> bool {
-    let is_label = |it: &str| {
-        !it.is_empty()
-            && !it.starts_with('-')
-            && it.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-    };
-    text.len() <= 253 && text.split('.').all(is_label)
 }
 
 impl Ingress {

@@ -91,8 +91,8 @@ impl std::error::Error for BeyondLimits {}
 pub fn check_limits(spec: &GroupSpec, stored: Option<&GroupSpec>) -> Result<(), BeyondLimits> {
     let GroupSpec { id, allocation, template, updating, healing, .. } = spec.clone();
     let allocation = match allocation {
-        Allocation::Size(size) => Allocation::new(Some(size), Vec::new()),
-        Allocation::LogicalIds(ids) => Allocation::new(None, ids),
+        Allocation::Size(size) => crate::group::spec::check_allocation(Some(size), Vec::new()),
+        Allocation::LogicalIds(ids) => crate::group::spec::check_allocation(None, ids),
     };
     let checked = allocation.and_then(|it| GroupSpec::new(id, it, template, updating, healing));
     let Some(error) = checked.err().into_iter().flatten().next() else { return Ok(()) };

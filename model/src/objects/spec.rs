@@ -1,9 +1,9 @@
 //! What all kinds have in common.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde_json::Value;
+use types::reference::Target;
 
 use super::field::{Field, Notes};
 use crate::ids::{ObjectKey, PluginName};
@@ -36,35 +36,6 @@ pub struct Relations {
     pub provides: BTreeSet<String>,
     /// What no other object may claim too, in words, such as `port 80 of haproxy`.
     pub claims: BTreeSet<String>,
-}
-
-/// An object, or a part of one.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Target {
-    pub key: ObjectKey,
-    pub part: Option<String>,
-}
-
-impl From<ObjectKey> for Target {
-    fn from(key: ObjectKey) -> Self {
-        Self { key, part: None }
-    }
-}
-
-impl Target {
-    /// Whether `other` is this target or a part of it.
-    pub fn contains(&self, other: &Target) -> bool {
-        self.key == other.key && (self.part.is_none() || self.part == other.part)
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.part {
-            Some(part) => write!(f, "`{part}` of {}", self.key.path()),
-            None => f.write_str(&self.key.path()),
-        }
-    }
 }
 
 impl ObjectSpec {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::Target;
 use super::reference;
-use super::spec::Target;
 use crate::group::spec::Template;
 use crate::ids::{InstanceId, LogicalId, ObjectKey};
 use crate::part::{Opaque, Part};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use boon::{Compiler, Schemas};
-use model::{Allocation, Opaque};
 use serde_json::{Value, json};
 use spi::{Class, Directory, Flavors, Instances, interface};
+use types::{Allocation, Opaque};
 
 use crate::{KINDS, kind};
 
@@ -270,10 +270,10 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         running.push(spi::serve(dir.path(), kind.name, plugin).expect(kind.name));
     }
     // The address of a machine is a logical id for every flavor.
-    let members = Allocation::LogicalIds([model::LogicalId::from("10.0.0.9")].into_iter().collect());
+    let members = Allocation::LogicalIds([types::LogicalId::from("10.0.0.9")].into_iter().collect());
     for kind in KINDS {
         let (name, good, bad) = cases(kind.name).unwrap_or((kind.name, &[], &[]));
-        let name = model::PluginName::new(name);
+        let name = types::PluginName::new(name);
         let client = Directory::new(dir.path()).find(&name).expect(kind.name).client();
         let hello = client.hello().await.expect(kind.name);
         assert_eq!(hello.version(), Some(kind.schema.version()));

@@ -38,7 +38,7 @@ pub fn switch(key: &str, value: Option<&str>) -> Result<bool, String> {
         None | Some("0") => Ok(false),
         Some("1") => Ok(true),
         Some(word) => {
-            model::draft::truth(word).ok_or_else(|| format!("{key}: `{word}` is not true or false"))
+            types::document::truth(word).ok_or_else(|| format!("{key}: `{word}` is not true or false"))
         }
     }
 }

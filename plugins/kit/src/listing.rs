@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::{InstanceState, RunStatus};
 use spi::{Error, KindOption, NotMade, Setup};
+use types::{InstanceState, RunStatus};
 
 /// A provider that returns more pages is taken to be in a loop.
 const MAX_PAGES: usize = 1000;

@@ -6,9 +6,9 @@ use std::io::Read;
 use data_encoding::BASE64;
 use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
-use model::draft::manifest::MAX_BYTES;
-use model::text::{Piece, Text};
 use serde_json::Value;
+use types::document::manifest::MAX_BYTES;
+use types::text::{Piece, Text};
 
 /// The start of every packed manifest.
 pub const PREFIX: &str = "data:application/gzip;base64,";

@@ -6,7 +6,7 @@ use http_client::PemFile;
 
 /// The file may have a byte-order mark, and its comments may be in any encoding.
 pub fn file(path: impl Into<PathBuf>) -> PemFile {
-    PemFile { path: path.into(), decode: model::draft::decode_text_lossy }
+    PemFile { path: path.into(), decode: types::document::decode_text_lossy }
 }
 
 #[cfg(test)]

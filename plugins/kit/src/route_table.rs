@@ -8,9 +8,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
-use model::objects::ingress::{SITE_PREFIX, is_host_name};
 use serde::{Deserialize, Serialize};
 use spi::{Backend, Class, Error, HealthCheck, Route};
+use types::site::{SITE_PREFIX, is_host_name};
 
 use crate::state;
 

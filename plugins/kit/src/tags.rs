@@ -1,7 +1,7 @@
 //! Tags as providers store them: filters, namespaces, and a reversible escape for narrow alphabets.
 
-use model::tags::Tags;
 use spi::{NotMade, Setup};
+use types::tags::Tags;
 
 /// Whether `tags` has every tag of `wanted`, with exactly its value.
 pub fn has_all(tags: &Tags, wanted: &Tags) -> bool {

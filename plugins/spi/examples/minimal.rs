@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use spi::{Call, Error, InstanceSpec, Instances, Kind, Plugin, Schema};
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 const KIND: Kind = Kind {
     name: "minimal",

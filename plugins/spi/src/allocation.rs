@@ -1,8 +1,8 @@
 //! An [`Allocation`] on the wire. The module can be named in `#[serde(with)]`.
 
-use model::spec::GroupSpec;
-use model::{Allocation, LogicalId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use types::limits::MAX_MEMBERS;
+use types::{Allocation, LogicalId};
 
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
@@ -31,7 +31,7 @@ impl From<AllocationMethod> for Allocation {
             Some(ids) if !ids.is_empty() => {
                 Allocation::LogicalIds(ids.into_iter().map(LogicalId::from).collect())
             }
-            Some(_) | None => Allocation::Size(allocation.size.min(GroupSpec::MOST_MEMBERS)),
+            Some(_) | None => Allocation::Size(allocation.size.min(MAX_MEMBERS)),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::Opaque;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use types::Opaque;
 
 use crate::error::Error;
 use crate::ssh_keys::{AuthorizedKey, KeyError};
@@ -90,7 +90,7 @@ pub const FILES_DIR: &str = "/etc/infrakit/files";
 impl BootService {
     /// Reads and checks the property, wherever it is in a flavor's properties.
     pub fn of(properties: &Opaque) -> Result<Option<Self>, Error> {
-        let mut found = model::boot::settings_in(properties);
+        let mut found = types::boot::settings_in(properties);
         let Some(value) = found.pop() else { return Ok(None) };
         if !found.is_empty() {
             return Err(Error::invalid(
@@ -98,7 +98,7 @@ impl BootService {
             ));
         }
         let read: Self = crate::properties::read(value, &|_, _| None)
-            .map_err(|it| Error::in_properties(model::boot::PROPERTY, it))?;
+            .map_err(|it| Error::in_properties(types::boot::PROPERTY, it))?;
         check_names("Environment", &read.environment, "_")?;
         for (at, line) in read.authorized_keys.iter().enumerate() {
             match AuthorizedKey::parse(line) {
@@ -129,7 +129,7 @@ fn check_names(field: &str, values: &BTreeMap<String, String>, marks: &str) -> R
         };
         return Err(Error::invalid(format!(
             "BootService.{field}: `{}` {why}",
-            model::problem::excerpt(name)
+            types::problem::excerpt(name)
         )));
     }
     Ok(())
@@ -160,7 +160,7 @@ pub struct BootData {
 
 impl BootData {
     /// Fails if `script` is boot data that only cloud-init understands.
-    pub fn new(template: &model::Template, settings: BootService, script: String) -> Result<Self, Error> {
+    pub fn new(template: &types::Template, settings: BootService, script: String) -> Result<Self, Error> {
         if !script.is_empty() && !script.starts_with("#!") {
             return Err(Error::invalid(
                 "BootService runs only scripts; write any cloud-config as a script, or remove BootService",

@@ -1,6 +1,6 @@
 //! How much a plugin may say: what it returns is recorded, replicated and shown.
 
-use model::InstanceId;
+use types::InstanceId;
 
 /// The longest id in bytes: providers use up to about 2 KiB (resource paths), and a report has many of them.
 pub const LONGEST_ID: usize = 4 << 10;

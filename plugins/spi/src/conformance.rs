@@ -10,10 +10,10 @@ mod repeats;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use model::observed::Items;
-use model::plugin::PluginClass;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, Opaque};
+use types::description::Items;
+use types::plugin::PluginClass;
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, Opaque};
 
 use crate::call::Call;
 use crate::client::Client;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use model::Allocation;
-use model::tags::Tags;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use types::Allocation;
+use types::tags::Tags;
 
 use crate::bounds::shorten;
 use crate::finding::Finding;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyper::Uri;
-use model::PluginName;
+use types::PluginName;
 
 use crate::client::Client;
 use crate::error::{Class, Error};

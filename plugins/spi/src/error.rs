@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::Problem;
+use types::Problem;
 
 /// What the message of an error contains when the work continues in the plugin, and a repeated call will join it.
 ///
@@ -53,7 +53,7 @@ impl Error {
 
     /// [`Class::InvalidSpec`], for everything that is wrong with the properties of the plugin `whose`.
     pub fn in_properties(whose: &str, problems: Vec<Problem>) -> Self {
-        let problems = model::problem::bounded(problems);
+        let problems = types::problem::bounded(problems);
         let all: Vec<String> = problems.iter().map(Problem::to_string).collect();
         Self { problems, ..Self::invalid(format!("{whose}: {}", all.join("; "))) }
     }
@@ -83,7 +83,7 @@ impl Error {
     /// assert_eq!(error.message_from(&"combo".into()), "swarm: no quorum");
     /// assert_eq!(spi::Error::invalid("no reply: EOF").message_from(&"combo".into()), "combo: no reply: EOF");
     /// ```
-    pub fn message_from(&self, plugin: &model::PluginName) -> String {
+    pub fn message_from(&self, plugin: &types::PluginName) -> String {
         let names_source = self.message.split(' ').next().is_some_and(|it| it.ends_with(':'));
         if plugin.lookup() == "combo" && names_source {
             return self.message.clone();

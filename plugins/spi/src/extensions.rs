@@ -3,7 +3,7 @@
 //! A *wrapper* is a plugin that passes its calls on to other plugins, as `selector` and `combo` do. Its handshake is derived from this
 //! table (see [`Plugin::wrapping`](crate::Plugin::wrapping)), so a new interface is forwarded unless its row gives a reason.
 
-use model::PluginName;
+use types::PluginName;
 
 use crate::interface::handshake::Hello;
 use crate::interface::{self as id, FLAVOR, INSTANCE};

@@ -79,11 +79,11 @@ pub fn replace_file(path: &Path, text: &str) -> Result<()> {
     write_atomically(path, text, 0o666)
 }
 
-/// Reads a text file that a user may have written, in any encoding that [`model::draft::decode_text`] accepts.
+/// Reads a text file that a user may have written, in any encoding that [`types::document::decode_text`] accepts.
 pub fn read_text(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path)?;
-    let text =
-        model::draft::decode_text(&bytes).map_err(|it| Error::new(ErrorKind::InvalidData, it.to_string()))?;
+    let text = types::document::decode_text(&bytes)
+        .map_err(|it| Error::new(ErrorKind::InvalidData, it.to_string()))?;
     Ok(text.into_owned())
 }
 

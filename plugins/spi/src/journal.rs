@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use model::{Description, InstanceId};
+use types::{Description, InstanceId};
 
 /// How many changes one reply has: about a megabyte.
 const PAGE: usize = 1000;

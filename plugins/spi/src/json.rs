@@ -5,12 +5,12 @@
 //! in a map of texts, such as tags, anything is, as its JSON. The keys of maps are exact, and raw values stay
 //! byte for byte.
 
-use model::Opaque;
 use serde::de::value::{BorrowedStrDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::Error;
 use serde_json::value::RawValue;
+use types::Opaque;
 
 /// Any JSON value, kept byte for byte; null and absent are the same.
 pub(crate) type Any = Option<Box<RawValue>>;

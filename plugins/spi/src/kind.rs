@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use model::Millis;
+use types::Millis;
 
 use crate::{Directory, Plugin, Schema, serve_soon};
 

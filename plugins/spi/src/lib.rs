@@ -18,7 +18,7 @@
 //! ```
 //! # use std::{collections::BTreeMap, sync::{Arc, Mutex}};
 //! # use spi::{Call, Error, InstanceSpec, Instances};
-//! # use model::{Description, InstanceId, Opaque, tags::Tags};
+//! # use types::{Description, InstanceId, Opaque, tags::Tags};
 //! /// Instances that are names in memory.
 //! #[derive(Default)]
 //! struct Names(Mutex<BTreeMap<InstanceId, Tags>>);
@@ -159,9 +159,9 @@ pub use interface::updatable::{Proposal, Updatable, put};
 pub use journal::{Changes, Journal};
 pub use json::read_strict;
 pub use kind::{CALLS_END, Kind, KindOption, NotMade, Setup, run, stop_signal};
-pub use model::draft::PluginSchemas;
 pub use promises::{Promised, Promises};
 pub use scripts::{LARGEST_SCRIPT, Scripts};
 pub use server::{Plugin, Running, serve, serve_soon};
 pub use shortage::Shortage;
 pub use turns::Turns;
+pub use types::document::PluginSchemas;

@@ -1,7 +1,7 @@
 //! What a plugin can do beyond its interfaces: the extensions of this project, as Hello lists them.
 
-use model::Millis;
-use model::plugin::PluginClass;
+use types::Millis;
+use types::plugin::PluginClass;
 
 /// An extension: the plugin recognizes a repeated token, and obeys the fence headers.
 pub const FENCE: &str = "Fence/0.1.0";

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use model::plugin::PluginClass;
-use model::{Millis, PluginName};
+use types::plugin::PluginClass;
+use types::{Millis, PluginName};
 
 use crate::call::Call;
 use crate::extensions;

@@ -6,15 +6,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use model::draft::nearest;
-use model::problem::{MAX_PROBLEMS, excerpt};
-use model::{Opaque, Problem, Problems};
 use serde::de::value::StringDeserializer;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer, MapAccess, SeqAccess, Visitor,
 };
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
+use types::problem::nearest;
+use types::problem::{MAX_PROBLEMS, excerpt};
+use types::{Opaque, Problem, Problems};
 
 /// The properties as a value, or everything that is wrong with them in one error; `whose` names the plugin.
 ///
@@ -24,7 +24,7 @@ use serde_json::{Error, Value};
 /// struct Properties {
 ///     size: u32,
 /// }
-/// let properties = model::Opaque::from_json(r#"{"size": "3", "Colour": "red"}"#);
+/// let properties = types::Opaque::from_json(r#"{"size": "3", "Colour": "red"}"#);
 /// let error = spi::properties::read_opaque::<Properties>("boxes", &properties).err().unwrap();
 /// assert_eq!(
 ///     error.message,
@@ -45,7 +45,7 @@ pub fn read_file<T: DeserializeOwned>(
     schema: &Value,
     elsewhere: &dyn Fn(&str, &str) -> Option<String>,
 ) -> Result<T, Problems> {
-    let document = model::draft::to_document(file, bytes, schema)?;
+    let document = types::document::to_document(file, bytes, schema)?;
     let value = serde_json::from_str(&document.json).unwrap_or_default();
     read(value, elsewhere).map_err(|list| {
         let placed = |it: Problem| Problem { place: Some(document.place(&it.path)), ..it };

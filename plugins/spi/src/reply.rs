@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::Problem;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use types::Problem;
 
 use crate::bounds;
 use crate::error::{Class, Error};

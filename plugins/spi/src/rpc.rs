@@ -1,10 +1,10 @@
 //! JSON-RPC 2.0 as plugins speak it: requests and replies as the server sees them. [`crate::json`]
 //! reads them, and the data of others are kept as raw text.
 
-use model::Problem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use types::Problem;
 
 use crate::error::Error;
 use crate::json::{self, Any};

@@ -79,7 +79,7 @@ impl Scripts {
             false => self.read_file(url)?,
         };
         let text =
-            model::draft::decode_text(&bytes).map_err(|why| Error::invalid(format!("{url}: {why}")))?;
+            types::document::decode_text(&bytes).map_err(|why| Error::invalid(format!("{url}: {why}")))?;
         Ok(text.into_owned())
     }
 

@@ -14,8 +14,8 @@
 //! ```
 
 use data_encoding::BASE64URL_NOPAD;
-use model::Opaque;
-use model::redaction::ENCODED_PREFIX;
+use types::Opaque;
+use types::secret::redaction::ENCODED_PREFIX;
 
 use crate::client::Remote;
 use crate::error::{Class, Error};
@@ -23,7 +23,7 @@ use crate::powers::ENCODED_SECRETS;
 
 /// A value in its encoded form.
 pub fn encode(value: &str) -> String {
-    model::text::encode(value)
+    types::text::encode(value)
 }
 
 /// Whether a text may contain an encoded value.
@@ -72,7 +72,7 @@ pub fn decode_properties(properties: &Opaque) -> Opaque {
         return properties.clone();
     }
     Opaque::from_json(decode_with(properties.as_json(), |out, value| {
-        out.push_str(&model::secret::escaped(value))
+        out.push_str(&types::secret::escaped(value))
     }))
 }
 

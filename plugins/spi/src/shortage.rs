@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use model::Millis;
+use types::Millis;
 
 use crate::bounds;
 use crate::error::{Class, Error};

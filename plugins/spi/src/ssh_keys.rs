@@ -4,9 +4,9 @@ mod host;
 
 use std::fmt;
 
-use model::draft::decode_text_lossy;
 use ssh_key::Algorithm;
 use ssh_key::public::{Ed25519PublicKey, KeyData};
+use types::document::decode_text_lossy;
 
 pub use host::{Fingerprint, generate_host_key};
 

@@ -3,8 +3,8 @@
 //! The managers replicate the reports, because a node that is down cannot be asked. A volume stays in their record until a report
 //! [releases](VolumeReport::released) it. Leaving a volume out of a report therefore never causes its loss.
 
-use model::Description;
 use serde::{Deserialize, Serialize};
+use types::Description;
 
 /// A member in a call of `Flavor.Volumes`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,14 +1,8 @@
 //! What flavors say about instances.
 
-use crate::time::{Millis, Timestamp};
+use types::Health;
 
-/// A flavor's word about an instance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Health {
-    Unknown,
-    Healthy,
-    Unhealthy,
-}
+use crate::time::{Millis, Timestamp};
 
 /// What is known of one instance's health, by repeated asking.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 use super::*;
 use crate::chance::seeded;
 use crate::ids::{Generation, InstanceId, InstanceRef, Revision, Slot};
-use crate::managers::lineage::Lineages;
+use crate::lineage::Lineages;
 use crate::plugin::Guarantees;
 use crate::state::{Incarnation, Member, Occupied, Roster, Verdict};
 use crate::tags::Tags;

@@ -7,11 +7,12 @@ use imbl::OrdMap;
 
 use super::backoff::Trouble;
 use super::compared::{Compared, changes};
-use super::listing::{InstanceState, Item, Items, Listing, RunStatus};
+use super::listing::Listing;
+use super::{InstanceState, Item, Items, RunStatus};
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::spec::Allocation;
 use crate::ids::{ClusterId, GroupId, InstanceId, IntentId, LogIndex, LogicalId, OF_CHOICE, PluginName};
-use crate::managers::lineage::Lineages;
+use crate::lineage::Lineages;
 use crate::plugin::Guarantees;
 use crate::state::{GroupState, Groups, Roster};
 use crate::tags;

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::allocation::{Allocation, SizeLimits};
 use super::updating::{Amount, HealthGate, Updating};
-use super::{GroupSpec, Healing, Majors, Template};
+use super::{Allocation, GroupSpec, Healing, Majors, SizeLimits, Template};
 use crate::ids::{GroupId, LogicalId};
 use crate::time::Millis;
 
@@ -192,71 +191,69 @@ impl fmt::Display for SpecError {
     }
 }
 
-impl Allocation {
-    /// A size, or names.
-    ///
-    /// # Errors
-    ///
-    /// Neither or both are given (a size of 0 beside names counts as none, as Docker's InfraKit writes it), a name is
-    /// empty, repeated or longer than [`LogicalId::LONGEST`], or there are more than [`GroupSpec::MOST_MEMBERS`].
-    pub fn new(size: Option<u32>, names: Vec<LogicalId>) -> Result<Self, Vec<SpecError>> {
-        let (mut seen, mut wrong) = (BTreeSet::new(), Vec::new());
-        for (at, name) in names.iter().enumerate() {
-            if name.as_str().trim().is_empty() {
-                wrong.push(SpecError::EmptyName { at });
-            } else if name.as_str().len() > LogicalId::LONGEST {
-                wrong.push(SpecError::LongName { at, bytes: name.as_str().len() });
-            } else if !seen.insert(name) {
-                wrong.push(SpecError::RepeatedName { at, name: name.to_string() });
-            }
-        }
-        let most = GroupSpec::MOST_MEMBERS as usize;
-        let (members, named) = (names.len().max(size.unwrap_or(0) as usize), !names.is_empty());
-        if named && size.unwrap_or(0) > 0 {
-            wrong.push(SpecError::SizeAndNames);
-        } else if members > most {
-            wrong.push(SpecError::TooManyMembers { members, named });
-        }
-        match size {
-            _ if !wrong.is_empty() => Err(wrong),
-            _ if named => Ok(Allocation::LogicalIds(names)),
-            Some(size) => Ok(Allocation::Size(size)),
-            None => Err(vec![SpecError::NeitherSizeNorNames]),
+/// A size, or names.
+///
+/// # Errors
+///
+/// Neither or both are given (a size of 0 beside names counts as none, as Docker's InfraKit writes it), a name is
+/// empty, repeated or longer than [`LogicalId::LONGEST`], or there are more than [`GroupSpec::MOST_MEMBERS`].
+pub fn check_allocation(size: Option<u32>, names: Vec<LogicalId>) -> Result<Allocation, Vec<SpecError>> {
+    let (mut seen, mut wrong) = (BTreeSet::new(), Vec::new());
+    for (at, name) in names.iter().enumerate() {
+        if name.as_str().trim().is_empty() {
+            wrong.push(SpecError::EmptyName { at });
+        } else if name.as_str().len() > LogicalId::LONGEST {
+            wrong.push(SpecError::LongName { at, bytes: name.as_str().len() });
+        } else if !seen.insert(name) {
+            wrong.push(SpecError::RepeatedName { at, name: name.to_string() });
         }
     }
+    let most = GroupSpec::MOST_MEMBERS as usize;
+    let (members, named) = (names.len().max(size.unwrap_or(0) as usize), !names.is_empty());
+    if named && size.unwrap_or(0) > 0 {
+        wrong.push(SpecError::SizeAndNames);
+    } else if members > most {
+        wrong.push(SpecError::TooManyMembers { members, named });
+    }
+    match size {
+        _ if !wrong.is_empty() => Err(wrong),
+        _ if named => Ok(Allocation::LogicalIds(names)),
+        Some(size) => Ok(Allocation::Size(size)),
+        None => Err(vec![SpecError::NeitherSizeNorNames]),
+    }
+}
 
-    /// Like [`Allocation::new`], with `Min` and `Max`. If either is given, the size may be left out.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Allocation::new`]; limits beside logical IDs; limits that contradict each other or the size.
-    pub fn with_limits(
-        size: Option<u32>,
-        names: Vec<LogicalId>,
-        (min, max): (Option<u32>, Option<u32>),
-    ) -> Result<(Self, SizeLimits), Vec<SpecError>> {
-        if min.is_none() && max.is_none() {
-            return Ok((Self::new(size, names)?, SizeLimits::default()));
-        }
-        if !names.is_empty() {
-            return Err(vec![SpecError::LimitsWithLogicalIds]);
-        }
-        let limits = SizeLimits { min, max, keeps_size: size.is_none() };
-        let mut wrong = Vec::new();
-        for (field, limit) in [("Min", min), ("Max", max)] {
-            let too_large = limit.filter(|it| *it > GroupSpec::MOST_MEMBERS);
-            wrong.extend(too_large.map(|limit| SpecError::LimitTooLarge { field, limit }));
-        }
-        match (min.zip(max), size) {
-            (Some((min, max)), _) if min > max => wrong.push(SpecError::MinAboveMax { min, max }),
-            (_, Some(size)) if !limits.allows(size) => wrong.push(SpecError::SizeOutOfRange { size, limits }),
-            _ => {}
-        }
-        if !wrong.is_empty() {
-            return Err(wrong);
-        }
-        Ok((Self::new(size.or(min).or(Some(0)), names)?, limits))
+/// Like [`check_allocation`], with `Min` and `Max`. If either is given, the size may be left out.
+///
+/// # Errors
+///
+/// Those of [`check_allocation`]; limits beside logical IDs; limits that contradict each other or the size.
+pub fn check_limited_allocation(
+    size: Option<u32>,
+    names: Vec<LogicalId>,
+    (min, max): (Option<u32>, Option<u32>),
+) -> Result<(Allocation, SizeLimits), Vec<SpecError>> {
+    if min.is_none() && max.is_none() {
+        return Ok((check_allocation(size, names)?, SizeLimits::default()));
     }
+    if !names.is_empty() {
+        return Err(vec![SpecError::LimitsWithLogicalIds]);
+    }
+    let limits = SizeLimits { min, max, keeps_size: size.is_none() };
+    let mut wrong = Vec::new();
+    for (field, limit) in [("Min", min), ("Max", max)] {
+        let too_large = limit.filter(|it| *it > GroupSpec::MOST_MEMBERS);
+        wrong.extend(too_large.map(|limit| SpecError::LimitTooLarge { field, limit }));
+    }
+    match (min.zip(max), size) {
+        (Some((min, max)), _) if min > max => wrong.push(SpecError::MinAboveMax { min, max }),
+        (_, Some(size)) if !limits.allows(size) => wrong.push(SpecError::SizeOutOfRange { size, limits }),
+        _ => {}
+    }
+    if !wrong.is_empty() {
+        return Err(wrong);
+    }
+    Ok((check_allocation(size.or(min).or(Some(0)), names)?, limits))
 }
 
 impl HealthGate {
@@ -415,27 +412,27 @@ mod tests {
     #[test]
     fn an_allocation_is_a_size_or_names_and_says_all_that_is_wrong_with_it() {
         let names = |all: &[&str]| all.iter().map(LogicalId::new).collect::<Vec<_>>();
-        assert_eq!(Allocation::new(Some(0), names(&["a"])), Ok(Allocation::LogicalIds(names(&["a"]))));
-        assert_eq!(Allocation::new(Some(3), Vec::new()), Ok(Allocation::Size(3)));
-        assert_eq!(Allocation::new(None, Vec::new()), Err(vec![SpecError::NeitherSizeNorNames]));
-        let all = Allocation::new(Some(1), names(&["a", " ", "a"])).expect_err("three things are wrong");
+        assert_eq!(check_allocation(Some(0), names(&["a"])), Ok(Allocation::LogicalIds(names(&["a"]))));
+        assert_eq!(check_allocation(Some(3), Vec::new()), Ok(Allocation::Size(3)));
+        assert_eq!(check_allocation(None, Vec::new()), Err(vec![SpecError::NeitherSizeNorNames]));
+        let all = check_allocation(Some(1), names(&["a", " ", "a"])).expect_err("three things are wrong");
         let fields: Vec<String> = all.iter().map(SpecError::field).collect();
         assert_eq!(fields, ["LogicalIDs[1]", "LogicalIDs[2]", ""]);
         let long = "x".repeat(LogicalId::LONGEST);
-        assert!(Allocation::new(None, names(&[&long])).is_ok());
-        let wrong = Allocation::new(None, names(&[&format!("{long}x")])).expect_err("it is too long");
+        assert!(check_allocation(None, names(&[&long])).is_ok());
+        let wrong = check_allocation(None, names(&[&format!("{long}x")])).expect_err("it is too long");
         assert_eq!(wrong, [SpecError::LongName { at: 0, bytes: LogicalId::LONGEST + 1 }]);
         // As many as can be, in no time that is worth a word.
         let most = GroupSpec::MOST_MEMBERS as usize;
         let many: Vec<LogicalId> = (0..=most).map(|n| LogicalId::new(format!("n{n}"))).collect();
-        assert!(Allocation::new(None, many[1..].to_vec()).is_ok());
-        let wrong = Allocation::new(None, many).expect_err("one too many");
+        assert!(check_allocation(None, many[1..].to_vec()).is_ok());
+        let wrong = check_allocation(None, many).expect_err("one too many");
         assert_eq!(wrong, [SpecError::TooManyMembers { members: most + 1, named: true }]);
     }
 
     #[test]
     fn size_limits_must_agree_with_each_other_and_with_the_size() {
-        let of = |size, min, max| Allocation::with_limits(size, Vec::new(), (min, max));
+        let of = |size, min, max| check_limited_allocation(size, Vec::new(), (min, max));
         let fields = |wrong: Vec<SpecError>| wrong.iter().map(SpecError::field).collect::<Vec<_>>().join(" ");
         let keeps = |min, max| SizeLimits { min, max, keeps_size: true };
         assert_eq!(of(None, Some(2), Some(5)), Ok((Allocation::Size(2), keeps(Some(2), Some(5)))));
@@ -446,7 +443,7 @@ mod tests {
             (of(Some(6), None, Some(5)), "Size"),
             (of(Some(3), Some(4), Some(2)), "Min"),
             (of(None, None, Some(100_001)), "Max"),
-            (Allocation::with_limits(None, vec!["a".into()], (Some(1), None)), ""),
+            (check_limited_allocation(None, vec!["a".into()], (Some(1), None)), ""),
         ] {
             assert_eq!(wrong.map_err(fields), Err(field.to_owned()));
         }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
-use model::{Opaque, PluginName};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Directory, Error, Event, Kind, KindOption, Metadata, NotMade, Plugin, Schema, Setup, http};
 use tokio::sync::mpsc::{self, error::TrySendError};
+use types::{Opaque, PluginName};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

@@ -5,9 +5,9 @@ mod tail;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use model::Opaque;
 use spi::{Event, Events, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 use tail::Tail;
+use types::Opaque;
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use model::Opaque;
 use serde_json::{Value, json};
 use spi::{Error, Event, Events, Kind, Metadata, Plugin, Schema};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use types::Opaque;
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

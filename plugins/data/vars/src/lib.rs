@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::draft::{self, Yaml};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Schema, Scripts, Setup, Updatable};
 use template::{Pass, Scope};
+use types::document::{self, Yaml};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -66,7 +66,7 @@ async fn initial(url: &str) -> Result<Value, String> {
     let mut tree = json!({});
     if !rendered.text.trim().is_empty() {
         let read =
-            draft::to_json(url, rendered.text.as_bytes(), Yaml::V1_1).map_err(|why| why.to_string())?;
+            document::to_json(url, rendered.text.as_bytes(), Yaml::V1_1).map_err(|why| why.to_string())?;
         tree = serde_json::from_str(&read.json).map_err(|error| format!("{url}: {error}"))?;
     }
     if !tree.is_object() {

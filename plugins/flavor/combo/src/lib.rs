@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::{Allocation, Description, Health, Opaque, PluginName};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -16,6 +15,7 @@ use spi::{
     Class, Client, Context, CredentialsRequest, Directory, Error, Flavors, Index, InstanceSpec, Kind, Plugin,
     Review, Schema, Scope, Source, Verdict,
 };
+use types::{Allocation, Description, Health, Opaque, PluginName};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

@@ -1,6 +1,6 @@
-use model::tags::Tags;
 use spi::Attachment;
 use spi::volumes::Volume;
+use types::tags::Tags;
 
 use super::*;
 

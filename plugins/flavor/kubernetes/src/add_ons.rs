@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::Problem;
-use model::failpoints::{Protection, is_left_out};
 use spi::AddOnStatus;
 use tokio::time::timeout;
+use types::Problem;
+use types::failpoints::{Protection, is_left_out};
 
 use crate::cluster::Cluster;
 use crate::keys::KeyKind;

@@ -1,9 +1,9 @@
 //! The kubeadm settings with which one new control-plane machine can break the whole cluster, although it works itself.
 
-use model::Problem;
-use model::problem::excerpt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use types::Problem;
+use types::problem::excerpt;
 
 use crate::properties::{Properties, problem};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kit::fetch::{get, is_absent};
 use kit::http::StatusCode;
-use model::Problem;
 use spi::Finding;
 use spi::boot::Architecture;
+use types::Problem;
 
 use crate::cluster::Cluster;
 use crate::properties::{PROGRAMS, Role, problem};
@@ -102,7 +102,7 @@ impl Cluster<'_> {
                         .ok()??;
                     let what = format!(
                         "the URL of the add-on `{}` returns {status}",
-                        model::problem::excerpt(&add_on.name)
+                        types::problem::excerpt(&add_on.name)
                     );
                     Some(problem(
                         format!("KubeAddOns[{at}].Path"),

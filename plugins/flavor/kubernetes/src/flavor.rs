@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use k8s_openapi::jiff::Timestamp;
-use model::{Allocation, Description, Health, Opaque, Problem};
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
+use types::{Allocation, Description, Health, Opaque, Problem};
 
 use crate::api::ADMINS;
 use crate::cluster::{Cluster, Shared, not_yet};

@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use model::Health;
 use spi::Verdict;
+use types::Health;
 
 use crate::cloud_controller::check_initialized;
 use crate::cluster::Cluster;

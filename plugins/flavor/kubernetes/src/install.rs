@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use kit::boot::{APT_INSTALL, KERNEL_LIMITS, WRITE_FILE, named_step};
-use model::boot::ADDRESS_CHECK;
-use model::versions::VERSIONS;
 use serde_json::Value;
 use template::shell_quote;
+use types::boot::ADDRESS_CHECK;
+use types::versions::VERSIONS;
 
 use crate::properties::{Network, Properties};
 use crate::script::Step;

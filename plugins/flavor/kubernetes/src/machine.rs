@@ -6,9 +6,9 @@ use data_encoding::HEXLOWER;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use model::Description;
-use model::tags::{self, Tags};
 use sha2::{Digest, Sha256};
+use types::Description;
+use types::tags::{self, Tags};
 
 /// The tag with the name of the instance's Node, which is also the name of its etcd member.
 pub(crate) const NODE_TAG: &str = "infrakit.kubernetes.node";

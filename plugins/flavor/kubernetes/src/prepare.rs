@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use k8s_openapi::jiff::Timestamp;
-use model::{Allocation, tags};
 use spi::{Attachment, Error, InstanceSpec};
+use types::{Allocation, tags};
 
 use crate::cloud_controller::{CLOUD_TAG, check_successor_helps};
 use crate::cluster::{Cluster, not_yet};

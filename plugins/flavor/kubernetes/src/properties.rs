@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use model::versions::VERSIONS;
-use model::{Allocation, Opaque, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use spi::Error;
 use spi::workloads::Amounts;
+use types::versions::VERSIONS;
+use types::{Allocation, Opaque, Problem};
 
 use crate::machine::CONTROL_PLANE_LABEL;
 use crate::version::Version;

@@ -11,9 +11,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kit::memo::Memo;
 use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams};
-use model::problem::excerpt;
 use serde_json::json;
 use spi::Finding;
+use types::problem::excerpt;
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest};
 
 use crate::api::{ApiServer, list, timed};

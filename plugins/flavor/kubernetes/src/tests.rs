@@ -23,10 +23,10 @@ mod workloads;
 
 use std::sync::Arc;
 
-use model::tags::{self, Tags};
-use model::{Allocation, Opaque};
 use serde_json::{Value, json};
 use spi::{Context, Error, Flavors, Index, InstanceSpec, Peer, Scope, SecretValues};
+use types::tags::{self, Tags};
+use types::{Allocation, Opaque};
 
 use crate::flavor::Flavor;
 use crate::properties::{Properties, Role};

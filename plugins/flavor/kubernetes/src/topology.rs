@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use model::Problem;
 use serde::{Deserialize, Serialize};
 use spi::{Peer, Scope};
+use types::Problem;
 
 use crate::cluster_settings::ClusterSettings;
 use crate::machine::short_hash;

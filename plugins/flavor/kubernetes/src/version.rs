@@ -30,7 +30,7 @@ impl FromStr for Version {
                 Ok(Self { minor: minor.into(), patch: patch.into() })
             }
             Some((Ok(_), Ok(_))) => Err(format!("versions before 1.{MIN_MINOR} are not supported")),
-            _ => Err(format!("`{}` is not a Kubernetes release", model::problem::excerpt(text))),
+            _ => Err(format!("`{}` is not a Kubernetes release", types::problem::excerpt(text))),
         }
     }
 }

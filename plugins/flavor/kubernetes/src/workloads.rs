@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1 as core;
 use kube::ResourceExt;
-use model::Description;
 use serde_json::Value;
 use spi::workloads::{Labels, Node, PODS, Snapshot, Taint, Workload};
+use types::Description;
 
 use crate::gpus;
 use crate::machine::{

@@ -11,7 +11,7 @@ pub(crate) fn contains(pool: Ipv4Net, address: IpAddr) -> bool {
 /// Each overlay network takes a /24, and `ingress` takes the first.
 pub(crate) fn parse(text: &str) -> Result<Ipv4Net, String> {
     text.parse().ok().filter(|it: &Ipv4Net| *it == it.trunc() && it.prefix_len() < 24).ok_or_else(|| {
-        let text = model::problem::excerpt(text);
+        let text = types::problem::excerpt(text);
         format!("AddressPool: `{text}` is not an IPv4 range larger than a /24; write its first address and prefix length, such as 10.192.0.0/12")
     })
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use model::Millis;
 use spi::Scripts;
+use types::Millis;
 
 use crate::address::{Address, SOCKET, Tls, Written};
 

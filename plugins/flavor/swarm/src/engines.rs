@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Description, tags};
 use parking_lot::Mutex;
 use spi::Error;
 use tokio::time::Instant;
+use types::{Description, tags};
 
 use crate::address::Address;
 use crate::config::Config;

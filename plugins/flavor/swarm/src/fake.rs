@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models::{Service, Task, TaskState};
-use model::Description;
 use serde_json::{Value, json};
+use types::Description;
 
 use crate::engine::{
     About, Availability, Engine, EngineVolumes, Manager, Membership, Node, NodeSpec, Role, Schedule, State,

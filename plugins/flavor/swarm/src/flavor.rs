@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::boot;
-use model::tags;
-use model::{Allocation, Description, Health, LogicalId, Opaque};
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Review, Source, Verdict};
+use types::tags;
+use types::{Allocation, Description, Health, LogicalId, Opaque};
 
 use crate::drain::Drain;
 use crate::engine::{Engine, Membership, Node, Role, State, Swarm, Trouble};

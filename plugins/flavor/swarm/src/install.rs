@@ -41,7 +41,7 @@ impl Installation {
         let mut problems = Vec::new();
         let is_number = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
         if !self.version.is_empty() && !self.version.split('.').all(is_number) {
-            let version = model::problem::excerpt(&self.version);
+            let version = types::problem::excerpt(&self.version);
             problems.push(format!(
                 "Engine.Version: `{version}` is not a version; write numbers and dots, such as 26.1.5"
             ));

@@ -3,8 +3,8 @@
 
 use std::fmt::Write;
 
-use model::tags::{self, Tags};
 use sha2::{Digest, Sha256};
+use types::tags::{self, Tags};
 
 /// The key of the link's value, which is unique.
 pub(crate) const KEY: &str = "infrakit_link";

@@ -1,10 +1,10 @@
 //! The nodes of a Swarm as the instances of `swarm/node`, for the `NodeObserver` of a `gc` object. Their tags are their engines' labels.
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances};
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 use crate::docker::Remote;
 use crate::engine::{Engine, Node, State};

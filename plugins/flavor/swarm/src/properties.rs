@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use model::{Allocation, Opaque};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use spi::Error;
 use spi::boot::BootService;
+use types::{Allocation, Opaque};
 
 use crate::address::{Address, Written as WrittenAddress};
 use crate::engine::Role;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use async_trait::async_trait;
-use model::Opaque;
 use serde::Deserialize;
 use serde_json::Value;
 use spi::{Error, Route, RouteSource};
+use types::Opaque;
 
 use crate::address::{Address, Tls, Written};
 use crate::docker::Remote;

@@ -12,10 +12,10 @@
 //! | `SWARM_JOIN_TOKENS` | `Manager` or `Worker`: that of the group's own role is set, the other is empty |
 //! | `SWARM_CLUSTER_ID` | the id of the Swarm; empty before it is made |
 
-use model::Allocation;
 use serde_json::{Value, json};
 use spi::{Error, Index, Scripts, Source};
 use template::{Pass, Scope};
+use types::Allocation;
 
 use crate::engine::Role;
 use crate::properties::Written;

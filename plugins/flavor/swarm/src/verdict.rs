@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use model::{Description, Health};
 use spi::Verdict;
+use types::{Description, Health};
 
 use crate::engine::{Node, Role, State};
 use crate::link;

@@ -9,8 +9,8 @@ pub(crate) mod placement;
 use std::collections::HashMap;
 
 use bollard::models::{Task, TaskState};
-use model::Description;
 use spi::workloads::{self, Labels, Snapshot, Workload};
+use types::Description;
 
 use crate::engine::{Availability, Node, Role, Schedule, State};
 use crate::hardware::{self, GPU, MISSING_LABEL};

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use machines::{CERTIFICATES, Lab, NETWORK, boot, docker, until, within};
-use model::tags::{self, Tags};
-use model::{Allocation, Description, Health, Opaque};
 use spi::{Client, Error, Flavors, Index, InstanceSpec};
+use types::tags::{self, Tags};
+use types::{Allocation, Description, Health, Opaque};
 
 /// The plugin as a group sees it.
 struct Groups {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::{Allocation, Description, Millis, Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::{
@@ -15,6 +14,7 @@ use spi::{
     Source, Verdict,
 };
 use template::{Pass, Scope};
+use types::{Allocation, Description, Millis, Opaque, Problem};
 
 use probe::{Probe, Watch};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kit::process::{RunError, Runner};
-use model::{Description, Health, InstanceId};
 use parking_lot::Mutex;
 use spi::Verdict;
 use spi::http::{self, Trust};
 use tokio::net::TcpStream;
 use tokio::process::Command;
+use types::{Description, Health, InstanceId};
 
 /// A probe. Its texts may contain `{ID}`, `{LogicalID}` and `{IP}`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,5 @@
-use model::Health;
-use model::tags::Tags;
+use types::Health;
+use types::tags::Tags;
 
 use std::path::PathBuf;
 

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::tags::{self, Tags};
-use model::{Allocation, Description, Health, InstanceId, Opaque};
 use parking_lot::Mutex;
 use spi::{Class, Error, Flavors, Index, InstanceSpec, Verdict};
+use types::tags::{self, Tags};
+use types::{Allocation, Description, Health, InstanceId, Opaque};
 
 use crate::ensemble::{Ensemble, Server};
 use crate::properties::{self, Properties};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use model::{Allocation, Opaque};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
+use types::{Allocation, Opaque};
 
 /// The settings for a ZooKeeper ensemble. The group's `LogicalIDs` must be an odd number of IP addresses.
 #[derive(Default, Deserialize, JsonSchema)]

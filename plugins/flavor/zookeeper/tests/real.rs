@@ -11,9 +11,9 @@ use std::sync::mpsc::{self, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use model::tags::{self, Tags};
-use model::{Allocation, Description, Health, Opaque};
 use spi::{Client, Flavors, Index, InstanceSpec};
+use types::tags::{self, Tags};
+use types::{Allocation, Description, Health, Opaque};
 
 /// Debian with ZooKeeper.
 const IMAGE: &str = "infrakit-test:zookeeper";

@@ -7,9 +7,9 @@ use cloud::{
     Api, Created, Dialect, Machine, Order, Phase, Power, Progress, Provider, Request, Settings, async_trait,
     refused,
 };
-use model::tags::{self, Tags};
 use serde_json::{Value, json};
 use spi::{Class, Error, Shortage};
+use types::tags::{self, Tags};
 
 use crate::properties::InstanceProperties;
 

@@ -9,8 +9,8 @@ mod signature;
 
 use cloud::settings::{Aliases, option};
 use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("region", Some("ALIBABA_CLOUD_REGION_ID"), "region, such as cn-hangzhou"),

@@ -1,10 +1,10 @@
 //! The properties of an instance. The names are those of the API, and of Alibaba's plugin for Docker's InfraKit.
 
 use cloud::{Properties, refused, require};
-use model::tags::Tags;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use spi::Error;
+use types::tags::Tags;
 
 /// The ECS instance to create for each member.
 #[derive(Deserialize, JsonSchema)]

@@ -6,10 +6,10 @@ use aws_session::Sessions;
 use kit::http;
 use kit::listing::Freshness;
 use kit::memo::Memo;
-use model::tags::{self, Tags};
 use serde_json::Value;
 use spi::{Call, Error, InstanceSpec, NotMade, Setup};
 use tokio::time::Instant;
+use types::tags::{self, Tags};
 
 use crate::api::Api;
 use crate::errors::Failure;

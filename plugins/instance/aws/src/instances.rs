@@ -16,12 +16,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit::memo::Memo;
 use kit::operations::{self, CALL_TIMEOUT};
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Call, Creation, Error, Events, InstanceSpec, Instances, LogChunk};
 use tokio::time::Instant;
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 use crate::account::Account;
 use crate::inventory::Inventory;

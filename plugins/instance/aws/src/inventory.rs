@@ -7,12 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use cloud::listing::{Instances, Listing, Schedule};
 use kit::listing::{Freshness, state};
-use model::plugin::PluginClass;
-use model::tags::Tags;
-use model::{Description, InstanceId, RunStatus};
 use parking_lot::{Mutex, MutexGuard};
 use spi::{Call, Promised, Promises};
 use tokio::time::Instant;
+use types::plugin::PluginClass;
+use types::tags::Tags;
+use types::{Description, InstanceId, RunStatus};
 
 pub(crate) struct Inventory {
     pub(crate) listing: Listing,

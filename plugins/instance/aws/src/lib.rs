@@ -114,7 +114,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     plugin =
         plugin.with_reconfigure(Arc::new(changes)).promising(Arc::new(inventory::Inventories(inventories)));
     let serves_instances = InstanceType::ALL.iter().any(|it| types.contains(&it.name()));
-    let interval = model::Millis(account.freshness.interval.as_millis() as u64);
+    let interval = types::Millis(account.freshness.interval.as_millis() as u64);
     Ok(plugin
         .listing_at_most_every(interval)
         .with_preflight(Arc::new(preflight::Checks { ec2, serves_instances })))

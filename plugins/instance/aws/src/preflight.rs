@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::Opaque;
 use serde_json::{Value, json};
 use spi::{Error, Finding, InstanceSpec, Preflight};
 use tokio::time::{Instant, timeout_at};
+use types::Opaque;
 
 use crate::errors::ALLOW;
 use crate::instances::{Ec2, InstanceType};

@@ -22,11 +22,11 @@ use cloud::listing::Instances as Listed;
 use kit::listing::state;
 use kit::memo::Memo;
 use kit::operations::{self, CALL_TIMEOUT, Operations};
-use model::tags::{self as names, Tags};
-use model::{Description, InstanceId, Opaque, RunStatus};
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances, Location, Placement};
 use tokio::time::{Instant, timeout};
+use types::tags::{self as names, Tags};
+use types::{Description, InstanceId, Opaque, RunStatus};
 
 use crate::account::{Account, client_token};
 use crate::errors::Failure;

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use model::{Allocation, Opaque, Problem};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 use spi::Error;
 use spi::{TypeSchemas, json_schema};
+use types::{Allocation, Opaque, Problem};
 
 use crate::instances::{InstanceProperties, Launch};
 use crate::{resources, shapes};

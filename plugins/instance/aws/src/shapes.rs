@@ -6,10 +6,10 @@
 
 use std::sync::LazyLock;
 
-use model::Problem;
-use model::draft::nearest;
-use model::problem::{MAX_PROBLEMS, excerpt};
 use serde_json::{Map, Value, json};
+use types::Problem;
+use types::problem::nearest;
+use types::problem::{MAX_PROBLEMS, excerpt};
 
 static SHAPES: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(include_str!("shapes.json")).expect("the generator writes JSON"));

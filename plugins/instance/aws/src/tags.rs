@@ -1,9 +1,9 @@
 //! Tags in the requests and responses of AWS, and their limits.
 
-use model::Problem;
-use model::problem::excerpt;
-use model::tags::Tags;
 use serde_json::{Value, json};
+use types::Problem;
+use types::problem::excerpt;
+use types::tags::Tags;
 
 use crate::shapes::problem;
 use crate::wire::{items, text};

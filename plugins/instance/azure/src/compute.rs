@@ -16,10 +16,10 @@ use cloud::{Api, Created, Dialect, Machine, Order, Phase, Power, Progress, Provi
 use cloud::{async_trait, paging, segment};
 use kit::http;
 use kit::memo::Memo;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
 use tokio::time::Instant;
+use types::tags::Tags;
 
 use crate::properties::MachineProperties;
 use crate::virtual_machine::{self, TAGS, failure, machine};

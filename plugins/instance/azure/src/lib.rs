@@ -11,8 +11,8 @@ mod virtual_machine;
 use cloud::auth::Session;
 use cloud::settings::{Aliases, option};
 use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("subscription", Some("AZURE_SUBSCRIPTION_ID"), "subscription ID"),

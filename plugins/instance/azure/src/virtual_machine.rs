@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use cloud::json::{compact, items, non_empty, text, texts};
 use cloud::tags::{Codec, TagMap};
 use cloud::{Machine, Order, Phase};
-use model::tags::Tags;
 use serde_json::{Map, Value, json};
 use spi::Error;
+use types::tags::Tags;
 
 use crate::properties::{Disk, MachineProperties};
 

@@ -6,9 +6,9 @@ use blueprint::{
 };
 use cloud::json::{strings, text};
 use cloud::{Api, Request};
-use model::tags;
 use serde_json::{Map, Value, json};
 use spi::{Error, Setup};
+use types::tags;
 
 use crate::droplets::{Droplets, TAGS};
 use crate::firewall_rules::{ALL_PORTS, EVERYWHERE, PROTOCOLS};

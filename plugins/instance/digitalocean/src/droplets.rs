@@ -8,9 +8,9 @@ use cloud::tags::{Codec, TagList};
 use cloud::{Api, Created, Machine, Order, Phase, Power, Progress, Provider, Request};
 use cloud::{async_trait, refused, segment, unless_missing};
 use kit::memo::Memo;
-use model::tags::{self, Tags};
 use serde_json::{Value, json};
 use spi::{Class, Error};
+use types::tags::{self, Tags};
 
 use crate::locked_key;
 use crate::properties::{DropletProperties, Reference};

@@ -10,13 +10,13 @@ use cloud::{async_trait, retryable, segment, within};
 use kit::memo::Memo;
 use kit::operations::deadline;
 use kit::tags::has_all;
-use model::InstanceId;
-use model::plugin::PluginClass;
-use model::tags::{self, Tags};
 use serde_json::{Value, json};
 use spi::{
     Call, ChangeMethod, Class, Error, Finding, InstanceSpec, NotMade, Plugin, Preflight, Reconfigure, Setup,
 };
+use types::InstanceId;
+use types::plugin::PluginClass;
+use types::tags::{self, Tags};
 
 use crate::droplets::TAGS;
 use crate::firewall_rules::{FirewallProperties, effects, named_tags, own_tags};

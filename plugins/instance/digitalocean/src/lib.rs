@@ -13,8 +13,8 @@ use cloud::auth::Fixed;
 use cloud::json::text;
 use cloud::settings::{Aliases, option};
 use cloud::{Api, Dialect, Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 pub use cluster::ClusterBlueprint;
 

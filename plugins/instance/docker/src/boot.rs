@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecOptions};
-use model::time::Timestamp;
 use spi::Error;
 use tokio::time::Instant;
+use types::time::Timestamp;
 
 use crate::archive::File;
 use crate::engine;

@@ -1,7 +1,7 @@
 //! Mistakes in a group's properties that can be found without an engine.
 
-use model::{Allocation, Opaque, Problem};
 use spi::Error;
+use types::{Allocation, Opaque, Problem};
 
 use crate::{image, network, properties};
 

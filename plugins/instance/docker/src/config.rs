@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use model::tags::Tags;
+use types::tags::Tags;
 
 /// The options of the plugin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -66,7 +66,7 @@ pub(crate) async fn of(directory: Option<&Path>, registry: Option<&str>) -> Foun
         Err(error) => return Found::none_because(format!("{} cannot be read: {error}", path.display())),
     };
     // The message of a parser may quote what it read.
-    let Ok(written) = serde_json::from_str::<Written>(&model::draft::decode_text_lossy(&text)) else {
+    let Ok(written) = serde_json::from_str::<Written>(&types::document::decode_text_lossy(&text)) else {
         return Found::none_because(format!("{} is not a valid Docker configuration file", path.display()));
     };
     let server = registry.unwrap_or(DOCKERS_OWN);

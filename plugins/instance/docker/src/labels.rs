@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use bollard::Docker;
 use bollard::models::VolumeCreateRequest;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptionsBuilder};
-use model::tags::Tags;
 use spi::Error;
+use types::tags::Tags;
 
 use crate::engine;
 

@@ -39,12 +39,12 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerSummaryStateEnum as Status;
 use futures_util::StreamExt;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, Opaque};
 use spi::{
     Call, Class, Error, Events, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade, Plugin, Schema,
     Setup, Turns,
 };
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, Opaque};
 
 use boot::Boot;
 pub use cluster::ClusterBlueprint;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bollard::Docker;
 use bollard::models::ContainerSummary;
 use bollard::query_parameters::ListContainersOptionsBuilder;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, InstanceState, Opaque};
 use spi::{Error, Location};
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, InstanceState, Opaque};
 
 use crate::labels::PREFIX;
 use crate::making::ATTEMPT;

@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use bollard::Docker;
 use bollard::models::{ContainerCreateBody, HostConfig};
 use bollard::query_parameters::CreateContainerOptionsBuilder;
-use model::InstanceId;
-use model::tags::{self, Tags};
 use spi::{Class, Error, InstanceSpec};
 use tokio::time::Instant;
+use types::InstanceId;
+use types::tags::{self, Tags};
 
 use crate::boot::{self, Boot};
 use crate::engine;

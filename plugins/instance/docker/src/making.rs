@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::tags::Tags;
 use parking_lot::Mutex;
+use types::tags::Tags;
 
 /// The label of a container with the attempt that makes it.
 pub(crate) const ATTEMPT: &str = "infrakit.attempt";

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bollard::models::{ContainerCreateBody, HostConfig};
-use model::Opaque;
-use model::tags::Tags;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
+use types::Opaque;
+use types::tags::Tags;
 
 /// The parsed properties of an instance.
 pub(crate) struct Properties {

@@ -9,11 +9,11 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::{NetworkCreateRequest, VolumeCreateRequest};
 use bollard::query_parameters::{ListNetworksOptions, ListVolumesOptions, RemoveVolumeOptions};
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, Opaque};
 use serde_json::{Value, json};
 use spi::properties::read_opaque;
 use spi::{Call, Class, Error, InstanceSpec, Instances};
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, Opaque};
 
 use crate::engine::{self, Engine};
 

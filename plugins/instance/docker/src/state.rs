@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::{ContainerState, ContainerSummary, ContainerSummaryStateEnum as Status};
-use model::{InstanceState, RunStatus, Timestamp};
 use parking_lot::Mutex;
 use spi::Error;
 use tokio::time::Instant;
+use types::{InstanceState, RunStatus, Timestamp};
 
 use crate::boot::{self, Boot};
 use crate::listing::Found;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::{RestartContainerOptionsBuilder, StopContainerOptionsBuilder};
-use model::tags::Tags;
 use parking_lot::Mutex;
 use spi::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use types::tags::Tags;
 
 use crate::{engine, labels, listing};
 

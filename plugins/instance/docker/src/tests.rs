@@ -73,13 +73,13 @@ impl Bench {
         self.containers.describe(&Tags::new(), true).await.expect("a listing")
     }
 
-    async fn state(&self, id: &InstanceId) -> model::InstanceState {
+    async fn state(&self, id: &InstanceId) -> types::InstanceState {
         let found = self.all().await.into_iter().find(|found| found.id == *id);
         found.expect("it is listed").state.expect("a state")
     }
 
     /// Waits until the state of a container is as told.
-    async fn until(&self, id: &InstanceId, status: model::RunStatus) -> model::InstanceState {
+    async fn until(&self, id: &InstanceId, status: types::RunStatus) -> types::InstanceState {
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
             let state = self.state(id).await;

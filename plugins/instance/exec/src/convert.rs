@@ -1,8 +1,8 @@
 //! What goes into a program, and what comes out of it.
 
-use model::{Allocation, Description, InstanceId, LogicalId, Opaque};
 use serde_json::{Map, Value, json};
 use spi::{Error, Index, InstanceSpec};
+use types::{Allocation, Description, InstanceId, LogicalId, Opaque};
 
 fn value(json: &str) -> Value {
     serde_json::from_str(json).unwrap_or_default()

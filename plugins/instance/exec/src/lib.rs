@@ -62,12 +62,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::operations::{self, Operations};
-use model::tags::Tags;
-use model::{Allocation, Description, Health, InstanceId, Millis, Opaque};
 use spi::{
     Call, Class, Error, Flavors, Index, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade, Plugin,
     Schema, Setup, Verdict,
 };
+use types::tags::Tags;
+use types::{Allocation, Description, Health, InstanceId, Millis, Opaque};
 
 use program::{Ended, Program};
 

@@ -3,10 +3,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use model::tags::{INTENT, Tags};
-use model::{LogicalId, RunStatus};
 use spi::conformance;
 use tempfile::TempDir;
+use types::tags::{INTENT, Tags};
+use types::{LogicalId, RunStatus};
 
 use super::*;
 
@@ -71,11 +71,11 @@ async fn a_shell_script_is_held_to_the_contract_and_is_of_the_class_that_knows_t
     let path = directories(dir.path());
     let made = plugin(Program::new(path, DEADLINE, PARALLEL)).await.expect("it says what it is");
     let _running = spi::serve(dir.path(), "dirs", made).expect("it is served");
-    let found = spi::Directory::new(dir.path()).find(&model::PluginName::check("dirs").expect("a name"));
+    let found = spi::Directory::new(dir.path()).find(&types::PluginName::check("dirs").expect("a name"));
     let report =
         conformance::instances(&found.expect("it is there").client(), "", &Opaque::from_json("{}")).await;
     assert!(report.passed(), "{report}");
-    assert_eq!(report.class, Some(model::plugin::PluginClass::A), "{report}");
+    assert_eq!(report.class, Some(types::plugin::PluginClass::A), "{report}");
 }
 
 #[tokio::test]
@@ -338,7 +338,7 @@ async fn programs_end_with_the_plugin_that_is_stopped() {
     let program = Program::new(script(dir.path(), "program", &text), DEADLINE, 4);
     let running = spi::serve(dir.path(), "slow", plugin(program).await.expect("it says what it is"));
     let running = running.expect("it is served");
-    let found = spi::Directory::new(dir.path()).find(&model::PluginName::check("slow").expect("a name"));
+    let found = spi::Directory::new(dir.path()).find(&types::PluginName::check("slow").expect("a name"));
     let client = found.expect("it is there").client();
     let call =
         tokio::spawn(async move { client.instances("").provision(&spec(&[]), &Call::default()).await });
@@ -356,7 +356,7 @@ async fn a_program_that_can_brings_a_change_to_what_runs() {
                 grep -q '\"To\":2' || exit $? ;;\n\"flavor update\") cat > \"$(dirname \"$0\")/$3\" ;;\nesac\n";
     let made = plugin(Program::new(script(dir.path(), "program", text), DEADLINE, PARALLEL)).await;
     let _running = spi::serve(dir.path(), "mine", made.expect("it says what it is")).expect("it is served");
-    let found = spi::Directory::new(dir.path()).find(&model::PluginName::check("mine").expect("a name"));
+    let found = spi::Directory::new(dir.path()).find(&types::PluginName::check("mine").expect("a name"));
     let flavor = found.expect("it is there").client().flavors("");
     let number = |n: u32| Opaque::from_json(n.to_string());
     assert_eq!(flavor.can_update(&number(1), &number(2)).await, Ok(true));

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit::state::{self, failed};
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 use parking_lot::Mutex;
 use spi::{Call, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

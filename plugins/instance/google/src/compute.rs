@@ -11,11 +11,11 @@ use cloud::json::{items, text};
 use cloud::{Api, Created, Machine, Order, Phase, Power, Progress, Properties, Provider, Request, Settings};
 use cloud::{async_trait, paging, refused, segment, unless_missing};
 use kit::memo::Memo;
-use model::Opaque;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
 use tokio::sync::OnceCell;
+use types::Opaque;
+use types::tags::Tags;
 
 use crate::instance;
 use crate::properties::{InstanceProperties, TAGS_KEY};

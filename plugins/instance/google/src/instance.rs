@@ -2,9 +2,9 @@
 
 use cloud::json::{compact, items, non_empty, text};
 use cloud::{Machine, Order, Phase, refused};
-use model::tags::{self, Tags};
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags::{self, Tags};
 
 use crate::properties::{Disk, InstanceProperties, TAGS_KEY};
 

@@ -11,8 +11,8 @@ use cloud::auth::Session;
 use cloud::google::{Credentials, DIALECT};
 use cloud::settings::{Aliases, option};
 use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 use compute::Compute;
 

@@ -1,10 +1,10 @@
 //! The properties of an instance. The names are those of Docker's InfraKit, where it had them.
 
 use cloud::{Properties, refused, require};
-use model::tags::Tags;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
+use types::tags::Tags;
 
 /// The metadata item that holds the instance's tags.
 pub(crate) const TAGS_KEY: &str = "infrakit-tags";

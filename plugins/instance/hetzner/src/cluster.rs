@@ -12,9 +12,9 @@ use blueprint::{
     async_trait, group_name, reference, wrong,
 };
 use cloud::Settings;
-use model::tags::{self, Tags};
 use serde_json::{Map, Value, json};
 use spi::{Error, Setup};
+use types::tags::{self, Tags};
 
 use crate::options::OPTIONS;
 use crate::project::Project;

@@ -2,9 +2,9 @@
 
 use cloud::json::texts;
 use cloud::tags::{Codec, TagMap};
-use model::tags::{self, Tags};
 use serde_json::Value;
 use spi::Error;
+use types::tags::{self, Tags};
 
 const LABEL: Codec =
     Codec { allows: |c| c.is_ascii_alphanumeric() || "-_.".contains(c), escape: 'Z', max_length: 63 };

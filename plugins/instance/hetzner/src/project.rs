@@ -7,10 +7,10 @@ use cloud::json::{items, text};
 use cloud::paging::{Numbered, array};
 use cloud::{Api, Profile, Progress, Request, Settings, refused};
 use kit::memo::Memo;
-use model::plugin::PluginClass;
 use serde_json::Value;
 use spi::{Class, Error, NotMade};
 use tokio::time::{Instant, sleep};
+use types::plugin::PluginClass;
 
 use crate::errors::DIALECT;
 

@@ -18,11 +18,11 @@ use std::time::Duration;
 use cloud::{Order, async_trait, with_timeout, within};
 use kit::operations::deadline;
 use kit::tags::has_all;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use spi::{
     Call, Class, Creation, Error, Finding, InstanceSpec, Instances, NotMade, Plugin, Preflight, Setup,
 };
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 use crate::project::{Backoff, LOCATIONS, Project};
 use creation::Creations;

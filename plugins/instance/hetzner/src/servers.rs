@@ -7,9 +7,9 @@ use cloud::json::{compact, items, non_empty, text, texts};
 use cloud::paging::array;
 use cloud::{Created, Machine, Order, Phase, Power, Progress, Provider, Request, async_trait};
 use kit::memo::Memo;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::{Class, Error, Shortage};
+use types::tags::Tags;
 
 use crate::labels::{LABELS, listed_tags};
 use crate::project::{PAGE_SIZE, Project, SERVERS, progress};

@@ -11,9 +11,9 @@ use cloud::{
     segment,
 };
 use kit::memo::Memo;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags::Tags;
 
 use crate::properties::InstanceProperties;
 

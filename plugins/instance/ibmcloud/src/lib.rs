@@ -9,8 +9,8 @@ mod properties;
 use cloud::auth::{Login, Session, Ticket, exchange, read_file};
 use cloud::settings::{Aliases, option};
 use cloud::{Profile, Request, Settings, async_trait};
-use model::plugin::PluginClass;
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("region", Some("IBMCLOUD_REGION"), "region, such as eu-de"),

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use cloud::settings::option;
 use cloud::{Profile, Settings};
 use images::Images;
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("store", None, "s3 or google; required"),

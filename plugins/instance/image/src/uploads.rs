@@ -13,12 +13,12 @@ use cloud::{
 };
 use images::{Disk, Images};
 use kit::memo::Memo;
-use model::Opaque;
-use model::tags::Tags;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::task::JoinHandle;
+use types::Opaque;
+use types::tags::Tags;
 
 use crate::properties::{ImageProperties, of_source};
 use crate::registry::{Import, Registry, Upload};

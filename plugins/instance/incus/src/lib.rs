@@ -16,8 +16,6 @@ use async_trait::async_trait;
 use kit::boot;
 use kit::http::Method;
 use kit::operations::{self, CALL_TIMEOUT};
-use model::tags::Tags;
-use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -25,6 +23,8 @@ use spi::{
     Call, Class, Error, Events, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup,
 };
 use tokio::time::Instant;
+use types::tags::Tags;
+use types::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 
 use api::Incus;
 use properties::{TAGS, Written};
@@ -302,7 +302,7 @@ impl Instances for Containers {
         }
         let mut tags = spec.tags.clone();
         if let Some(token) = spec.token(call) {
-            tags.entry(model::tags::INTENT.to_owned()).or_insert_with(|| token.clone());
+            tags.entry(types::tags::INTENT.to_owned()).or_insert_with(|| token.clone());
         }
         let kept = Kept { tags, logical_id: spec.logical_id.as_ref().map(LogicalId::to_string) };
         let kept = serde_json::to_string(&kept).map_err(Error::internal)?;

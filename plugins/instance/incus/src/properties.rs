@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use spi::Error;
+use types::{Opaque, Problem};
 
 /// The container or virtual machine to create for each instance, in the format of the Incus API.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

@@ -1,8 +1,8 @@
 //! With a real Incus, whose socket `deploy/incus-lab` prints. `INFRAKIT_TEST_INCUS` names that socket.
 
 use futures_util::StreamExt;
-use model::plugin::PluginClass;
 use spi::conformance;
+use types::plugin::PluginClass;
 
 use super::*;
 
@@ -111,7 +111,7 @@ async fn what_cannot_be_started_is_refused_and_leaves_nothing() {
     });
     let spec = InstanceSpec {
         properties: Opaque::from_json(properties.to_string()),
-        tags: Tags::from([(model::tags::INTENT.to_owned(), "never-starts".to_owned())]),
+        tags: Tags::from([(types::tags::INTENT.to_owned(), "never-starts".to_owned())]),
         init: String::new(),
         logical_id: None,
         attachments: vec![],

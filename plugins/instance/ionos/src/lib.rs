@@ -9,8 +9,8 @@ mod servers;
 use cloud::auth::{Fixed, basic};
 use cloud::settings::option;
 use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("datacenter", Some("IONOS_DATACENTER_ID"), "ID of the virtual data center"),

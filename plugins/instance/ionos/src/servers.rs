@@ -13,9 +13,9 @@ use cloud::{
     async_trait, refused, segment,
 };
 use kit::memo::Memo;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags::Tags;
 
 use crate::properties::ServerProperties;
 

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use images::{Image, Images};
-use model::tags::Tags;
-use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use parking_lot::Mutex;
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances, NotMade, Plugin, Setup};
+use types::tags::Tags;
+use types::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::ErrorNumber;
@@ -475,7 +475,7 @@ impl Instances for Machines {
         let (id, spec) = (spec.name(call), spec.clone());
         let mut tags = spec.tags.clone();
         if let Some(token) = spec.token(call) {
-            tags.entry(model::tags::INTENT.to_owned()).or_insert_with(|| token.clone());
+            tags.entry(types::tags::INTENT.to_owned()).or_insert_with(|| token.clone());
         }
         let (making, key) = (self.making.clone(), id.clone());
         let acquire = async {

@@ -1,11 +1,11 @@
 //! The properties of a virtual machine.
 
 use images::Boot;
-use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use spi::Error;
+use types::{Opaque, Problem};
 use xmltree::Element;
 
 use crate::converted;

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use cloud::settings::{Aliases, option};
 use cloud::{Api, Dialect, Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("endpoint", Some("MAAS_API_URL"), "URL of MAAS, such as http://maas.example:5240/MAAS"),

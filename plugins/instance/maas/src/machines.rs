@@ -12,11 +12,11 @@ use cloud::{
     segment,
 };
 use kit::memo::Memo;
-use model::tags::{self, Tags};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::time::{Instant, sleep};
+use types::tags::{self, Tags};
 
 use crate::properties::MachineProperties;
 

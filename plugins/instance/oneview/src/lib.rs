@@ -9,9 +9,9 @@ use cloud::json::{compact, text};
 use cloud::settings::{Aliases, option};
 use cloud::{Api, Profile, Request, Settings, async_trait};
 use kit::http;
-use model::plugin::PluginClass;
 use serde_json::json;
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("endpoint", Some("ONEVIEWSDK_IP"), "host name or URL of the appliance"),

@@ -9,12 +9,12 @@ use cloud::tags::{pack, unpack};
 use cloud::{Api, Created, Dialect, Machine, Order, Phase, Power, Progress, Properties, Provider, Request};
 use cloud::{async_trait, refused, require, segment, unless_missing};
 use kit::memo::Memo;
-use model::tags::Tags;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::{Class, Error, Shortage};
+use types::tags::Tags;
 
 const PROFILES: &str = "/rest/server-profiles";
 const MAX_DESCRIPTION: usize = 1000;

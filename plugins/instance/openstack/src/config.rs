@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use cloud::Settings;
 use kit::http::Tls;
-use model::draft::{self, Yaml};
 use serde_json::{Value, json};
 use spi::Error;
+use types::document::{self, Yaml};
 
 /// The settings that have a variable: `OS_` and their name in upper case.
 const SETTINGS: [&str; 25] = [
@@ -217,7 +217,7 @@ fn settings_in(path: &Path, name: &str) -> Result<Option<BTreeMap<String, String
         )));
     }
     // The parser's own message may quote a password.
-    let converted = draft::to_json(&shown.to_string(), &bytes, Yaml::Unsaid);
+    let converted = document::to_json(&shown.to_string(), &bytes, Yaml::Unsaid);
     let converted = converted.map_err(|_| {
         Error::internal(format!("{shown} is not valid YAML; check it with `openstack configuration show`"))
     })?;

@@ -12,8 +12,8 @@ mod servers;
 
 use cloud::settings::option;
 use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 pub use config::credential_variables;
 

@@ -3,12 +3,12 @@
 use cloud::Properties;
 use kit::boot;
 use kit::tags::Codec;
-use model::Problem;
-use model::problem::excerpt;
-use model::tags::Tags;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
+use types::Problem;
+use types::problem::excerpt;
+use types::tags::Tags;
 
 const KEYS: Codec =
     Codec { allows: |c| c.is_ascii_alphanumeric() || "-_:. ".contains(c), escape: ':', max_length: 255 };

@@ -13,11 +13,11 @@ use cloud::{
 };
 use kit::memo::Memo;
 use kit::rate_limit::RateLimiter;
-use model::Opaque;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::time::Instant;
+use types::Opaque;
+use types::tags::Tags;
 
 use crate::lookups::{self, Lookups};
 use crate::nova::{DIALECT, Nova};

@@ -9,10 +9,10 @@ use cloud::{
 };
 use images::Images;
 use images::netboot::{self, Netboot};
-use model::Opaque;
-use model::tags::{self, Tags};
 use serde_json::{Value, json};
 use spi::Error;
+use types::Opaque;
+use types::tags::{self, Tags};
 
 use crate::properties::DeviceProperties;
 

@@ -11,8 +11,8 @@ use cloud::settings::{Aliases, option};
 use cloud::{Dialect, Profile, Request, Settings, async_trait};
 use images::Images;
 use images::netboot::{self, Netboot};
-use model::plugin::PluginClass;
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("endpoint", None, "URL of a service with Packet's API; required"),

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use images::netboot::{self, Netboot};
 use images::{Disk, Image, Images};
-use model::{InstanceId, LogicalId};
 use spi::{Error, InstanceSpec, NotMade, Setup};
+use types::{InstanceId, LogicalId};
 
 use crate::network;
 use crate::properties::Properties;

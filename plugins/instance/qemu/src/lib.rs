@@ -16,11 +16,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::state;
-use model::tags::Tags;
-use model::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 use serde_json::json;
 use spi::{Call, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 use tokio::sync::{Mutex, MutexGuard};
+use types::tags::Tags;
+use types::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 
 use boot_source::BootSources;
 use machine::{Machine, Qemu};

@@ -20,13 +20,13 @@ use std::time::Duration;
 use kit::boot;
 use kit::process::{RunError, Runner};
 use kit::state::{self, failed};
-use model::{InstanceId, LogicalId, RunStatus};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use spi::{Class, Error, InstanceSpec};
 use tokio::process::Command;
 use tokio::time::Instant;
+use types::{InstanceId, LogicalId, RunStatus};
 
 use crate::boot_source::BootSource;
 use crate::properties::{self, Properties};
@@ -399,7 +399,7 @@ async fn image(words: &[&str]) -> Result<Vec<u8>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use model::Opaque;
+    use types::Opaque;
 
     use super::*;
 

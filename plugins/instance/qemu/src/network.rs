@@ -1,6 +1,6 @@
 //! The addresses of a machine on a bridge. QEMU does not know them, but the host's ARP table does once the guest has used one.
 
-use model::InstanceId;
+use types::InstanceId;
 
 pub(crate) const ARP_TABLE: &str = "/proc/net/arp";
 

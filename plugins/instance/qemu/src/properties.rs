@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use images::Boot;
-use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
+use types::{Opaque, Problem};
 
 /// The virtual machine to create for each instance. At least one of `boot`, `image`, `kernel` and `iso` is
 /// required. All paths are absolute paths on the plugin's host.

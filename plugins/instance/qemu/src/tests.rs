@@ -1,10 +1,10 @@
 //! With the real QEMU. The machines have an empty disk, which is enough to run.
 
-use model::LogicalId;
-use model::plugin::PluginClass;
 use rustix::process::{Signal, kill_process};
 use spi::conformance;
 use tempfile::TempDir;
+use types::LogicalId;
+use types::plugin::PluginClass;
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn bed() -> (TempDir, Machines, String) {
 fn spec(properties: &str, token: &str, logical_id: Option<&str>) -> InstanceSpec {
     InstanceSpec {
         properties: Opaque::from_json(properties),
-        tags: Tags::from([(model::tags::INTENT.to_owned(), token.to_owned())]),
+        tags: Tags::from([(types::tags::INTENT.to_owned(), token.to_owned())]),
         init: "#!/bin/sh\necho hello\n".to_owned(),
         logical_id: logical_id.map(LogicalId::from),
         attachments: vec![],

@@ -4,7 +4,7 @@
 //! token is a newer version of its tags, and a claim with another token has lost a race.
 
 use cloud::tags::unpack;
-use model::tags::{self, Tags};
+use types::tags::{self, Tags};
 
 /// The tag by which claimed nodes are listed.
 pub(crate) const MARK: &str = "infrakit";

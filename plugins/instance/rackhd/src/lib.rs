@@ -9,9 +9,9 @@ use cloud::auth::{Login, Session, Ticket, exchange};
 use cloud::json::text;
 use cloud::settings::option;
 use cloud::{Api, Dialect, Profile, Request, Settings, async_trait};
-use model::plugin::PluginClass;
 use serde_json::json;
 use spi::{Error, Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option(

@@ -9,11 +9,11 @@ use cloud::{Api, Created, Machine, Order, Phase, Power, Progress, Properties, Pr
 use cloud::{async_trait, refused, require, segment, unless_missing};
 use futures_util::future::try_join_all;
 use kit::memo::Memo;
-use model::tags::{self, Tags};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use spi::{Class, Error, Shortage};
+use types::tags::{self, Tags};
 
 use crate::claims::{self, MARK};
 

@@ -77,7 +77,7 @@ pub(crate) struct Bmc {
 
 fn timeout(settings: &Settings) -> Result<Duration, NotMade> {
     let Some(text) = settings.get("bmc-timeout") else { return Ok(DEFAULT_TIMEOUT) };
-    let parsed = model::Millis::parse_go(&text).ok().map(|it| Duration::from_millis(it.0));
+    let parsed = types::Millis::parse_go(&text).ok().map(|it| Duration::from_millis(it.0));
     parsed.filter(|it| TIMEOUTS.contains(it)).ok_or_else(|| {
         NotMade::Options(format!("bmc-timeout: `{text}` is not valid; write a duration from 5s to 80s"))
     })

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use kit::state;
-use model::tags::Tags;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use spi::Error;
+use types::tags::Tags;
 
 /// How long a BMC may take to carry out a change of power.
 const POWER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -14,8 +14,8 @@ use cloud::settings::option;
 use cloud::{Profile, Settings};
 use images::Images;
 use images::netboot::{self, Netboot};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("machines", None, "YAML or JSON file that declares the machines; required"),

@@ -6,12 +6,12 @@ use cloud::{Created, Machine, Order, Phase, Power, Progress, Properties, Provide
 use futures_util::future::join_all;
 use images::netboot::{self, Netboot};
 use images::{Boot, Images};
-use model::Opaque;
-use model::tags::{self, Tags};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::{Class, Error, Shortage};
+use types::Opaque;
+use types::tags::{self, Tags};
 
 use crate::bmc::Bmc;
 use crate::claims::{Claim, Claims, PowerRequest};

@@ -10,8 +10,8 @@ mod servers;
 use cloud::auth::{Fixed, basic};
 use cloud::settings::option;
 use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("token", Some("SAKURACLOUD_ACCESS_TOKEN"), "access token of an API key"),

@@ -7,9 +7,9 @@ use cloud::{
     Api, Created, Dialect, Machine, Order, Phase, Power, Progress, Provider, Request, async_trait, refused,
     segment, unless_missing,
 };
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags::Tags;
 
 use crate::documents::{self, MAX_DESCRIPTION, OWN_DISK, machine, reference};
 use crate::properties::{DiskMode, ServerProperties};

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::ids::OF_CHOICE;
-use model::tags::Tags;
-use model::{Description, InstanceId, PluginName};
 use spi::{Call, Class, Client, Directory, Error, Hello, Instances, LONGEST_TEXT, since_boot};
+use types::ids::OF_CHOICE;
+use types::tags::Tags;
+use types::{Description, InstanceId, PluginName};
 
 use crate::options::Choice;
 use crate::outages::Outages;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::limits::MOST_OPEN_IN_CLUSTER;
 use parking_lot::{Mutex, MutexGuard};
 use spi::{Error, since_boot};
+use types::limits::MOST_OPEN_IN_CLUSTER;
 
 /// By token. An open creation is polled, so the records that are dropped first are those of creations that have ended.
 #[derive(Default)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::limits::LONGEST_CALL;
 use parking_lot::Mutex;
+use types::limits::LONGEST_CALL;
 
 /// How many tokens are remembered: as many as one group may have open. One that is forgotten begins with the first tier.
-const MOST: usize = model::limits::MOST_OPEN;
+const MOST: usize = types::limits::MOST_OPEN;
 
 /// By token, when each tier was called last without a definite answer.
 #[derive(Default)]

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use spi::{Call, Class, Error, InstanceSpec, Instances, Plugin, Running};
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 /// What happens to the next instance.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::ids::OF_CHOICE;
-use model::tags::Tags;
-use model::{LogicalId, PluginName, Problem};
 use serde::Deserialize;
+use types::ids::OF_CHOICE;
+use types::tags::Tags;
+use types::{LogicalId, PluginName, Problem};
 
 /// The largest weight: percentages, with a decimal place to spare.
 const HEAVIEST: u32 = 1000;

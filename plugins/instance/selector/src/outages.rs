@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::PluginName;
 use parking_lot::{Mutex, MutexGuard};
 use spi::Error;
+use types::PluginName;
 
 /// How long a caller waits for a choice that was down. The call continues in the background, and ends the outage if it succeeds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

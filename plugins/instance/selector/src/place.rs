@@ -6,8 +6,8 @@
 
 use std::cmp::Reverse;
 
-use model::tags;
 use spi::InstanceSpec;
+use types::tags;
 
 /// The number by which an instance finds its choice; none if nothing of it lasts from one attempt to the next.
 pub(crate) fn number(spec: &InstanceSpec, token: Option<&str>) -> Option<u64> {
@@ -70,8 +70,8 @@ pub(crate) fn neediest(weights: &[u32], counts: &[u64]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use model::Opaque;
-    use model::tags::Tags;
+    use types::Opaque;
+    use types::tags::Tags;
 
     use super::*;
 

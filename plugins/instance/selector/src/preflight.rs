@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::Opaque;
 use spi::interface::PREFLIGHT;
 use spi::{Class, Error, Finding, InstanceSpec, Preflight};
+use types::Opaque;
 
 use crate::choices::causes;
 use crate::options::{Choice, Rule};

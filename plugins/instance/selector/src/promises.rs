@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::limits::LISTINGS_LAG;
-use model::plugin::PluginClass;
-use model::{Millis, PluginName};
 use parking_lot::Mutex;
 use spi::{Call, Directory, Error, Hello, Promised, Promises};
+use types::limits::LISTINGS_LAG;
+use types::plugin::PluginClass;
+use types::{Millis, PluginName};
 
 use crate::options::Rule;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use model::draft::nearest;
-use model::{Opaque, PluginName, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use spi::{Error, InstanceSpec};
+use types::problem::nearest;
+use types::{Opaque, PluginName, Problem};
 
 use crate::options::Choice;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use model::ids::OF_CHOICE;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, PluginName};
 use parking_lot::MutexGuard;
 use spi::{
     Call, Class, Creation, Error, InstanceSpec, Instances, Placement, Shortage, interface, since_boot,
 };
+use types::ids::OF_CHOICE;
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, PluginName};
 
 use crate::choices::{Deadline, causes, id_of};
 use crate::options::{Choice, Rule};

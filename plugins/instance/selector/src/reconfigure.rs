@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::InstanceId;
 use spi::interface::RECONFIGURE;
 use spi::{Call, ChangeMethod, Class, Error, InstanceSpec, Reconfigure};
+use types::InstanceId;
 
 use crate::options::Choice;
 use crate::properties::spec_for;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::ids::OF_CHOICE;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque, Problem};
 use parking_lot::Mutex;
 use spi::{Call, Changes, Class, Creation, Error, InstanceSpec, Instances, LogChunk, PartialListing};
 use tokio::task::JoinSet;
+use types::ids::OF_CHOICE;
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque, Problem};
 
 use crate::choices::{Choices, causes, id_of};
 use crate::creations::Creations;

@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use model::plugin::PluginClass;
-use model::tags::{self, Tags};
-use model::{InstanceId, Opaque};
 use spi::{Call, Class, Client, Directory, Epoch, Error, InstanceSpec, Instances, Placement, interface};
+use types::plugin::PluginClass;
+use types::tags::{self, Tags};
+use types::{InstanceId, Opaque};
 
 use crate::fake::{Fake, Fault};
 
@@ -506,13 +506,13 @@ async fn no_interface_is_lost_and_each_rule_has_those_of_its_own_choices() {
         .with_instances("compute", std::sync::Arc::new(Fake::default()))
         .wrapping(interface::INSTANCE)
         .knowing_tokens()
-        .listing_at_most_every(model::Millis(7));
+        .listing_at_most_every(types::Millis(7));
     let _full = spi::serve(bed.dir.path(), "full", full).expect("it is served");
     let hello = bed.client().hello().await.expect("a hello");
     for extension in spi::extensions::forwarded(interface::INSTANCE) {
         assert!(hello.interfaces.contains_key(extension.id), "{}", extension.id);
     }
-    assert_eq!(hello.listing_interval(), model::Millis(7));
+    assert_eq!(hello.listing_interval(), types::Millis(7));
     assert_eq!(hello.interfaces[interface::STOP], ["spread"]);
     assert_eq!(hello.interfaces[interface::DATA], ["spread", "weighted"]);
 }

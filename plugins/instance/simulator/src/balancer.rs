@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use model::InstanceId;
 use parking_lot::{Mutex, MutexGuard};
 use spi::{Class, Error, HealthCheck, LoadBalancer, Route};
+use types::InstanceId;
 
 /// Their names, as in Docker's InfraKit.
 pub(crate) const NAMES: [&str; 3] = ["lb1", "lb2", "lb3"];

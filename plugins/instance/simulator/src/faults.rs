@@ -52,7 +52,7 @@ impl Faults {
             Some(more) => drop(std::fs::write(&path, format!("{what} x {}", more - 1))),
             None => {}
         }
-        let after = |span: &str| model::Millis::parse_go(span).ok().map(|it| Duration::from_millis(it.0));
+        let after = |span: &str| types::Millis::parse_go(span).ok().map(|it| Duration::from_millis(it.0));
         match what.split_once(' ').unwrap_or((what, "")) {
             ("refuse", _) => Some(Fault::Refuse),
             ("full", _) => Some(Fault::Full),

@@ -13,14 +13,14 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, Opaque};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use spi::{
     Call, Changes, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade,
     Plugin, Schema, Setup, Shortage,
 };
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, Opaque};
 
 use balancer::Balancer;
 use faults::{Fault, Faults};
@@ -326,7 +326,7 @@ impl Instances for Simulator {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
         self.before(&self.faults.take("validate")).await?;
         let wishes = wishes(properties)?;
-        match wishes.simulator_delay.as_deref().map(model::Millis::parse_go) {
+        match wishes.simulator_delay.as_deref().map(types::Millis::parse_go) {
             Some(Err(why)) => Err(Error::invalid(format!("simulator_delay: {why}"))),
             Some(Ok(_)) | None => Ok(()),
         }
@@ -337,7 +337,7 @@ impl Instances for Simulator {
         self.record("provision-asked", "", &spec.tags, "");
         self.before(&fault).await?;
         let wishes = wishes(&spec.properties)?;
-        let delay = match wishes.simulator_delay.as_deref().map(model::Millis::parse_go) {
+        let delay = match wishes.simulator_delay.as_deref().map(types::Millis::parse_go) {
             Some(Ok(span)) => Duration::from_millis(span.0),
             Some(Err(why)) => return Err(Error::invalid(format!("simulator_delay: {why}"))),
             None => self.config.provision_delay,
@@ -464,7 +464,7 @@ fn configure(name: &str, options: &BTreeMap<String, String>) -> Result<Config, S
     let mut config = Config { name: name.to_owned(), ..Config::default() };
     let delay = |key: &str| match options.get(key) {
         None => Ok(Duration::ZERO),
-        Some(text) => model::Millis::parse_go(text)
+        Some(text) => types::Millis::parse_go(text)
             .map(|span| Duration::from_millis(span.0))
             .map_err(|why| format!("{key}: {why}")),
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use model::{InstanceId, InstanceState, Opaque, RunStatus};
+use types::{InstanceId, InstanceState, Opaque, RunStatus};
 
 /// A state in words: `running`, `starting`, `stopped`, `paused`, `failed` or `unknown`, and an exit code if
 /// there is one (`failed 137`).

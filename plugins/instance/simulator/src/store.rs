@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, InstanceState, Opaque};
 use spi::{Changes, Error, InstanceSpec, Journal};
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, InstanceState, Opaque};
 
 use crate::states;
 

@@ -110,7 +110,7 @@ async fn faults_happen_when_they_are_asked_for() {
 #[tokio::test]
 async fn an_instance_runs_unless_a_test_says_otherwise_and_until_it_is_started() {
     use futures_util::StreamExt;
-    use model::RunStatus;
+    use types::RunStatus;
 
     let lab = tempfile::tempdir().expect("a temporary directory");
     let (_dir, _running, client) = serve(&Config { lab: Some(lab.path().to_owned()), ..Config::default() });
@@ -160,7 +160,7 @@ fn spec_with(properties: &str) -> InstanceSpec {
 
 #[tokio::test]
 async fn a_stopped_instance_stays_listed_and_stopped_across_a_plugin_restart() {
-    use model::RunStatus::{Running, Stopped};
+    use types::RunStatus::{Running, Stopped};
 
     let files = tempfile::tempdir().expect("a temporary directory");
     let config = Config { store: Some(files.path().to_owned()), ..Config::default() };

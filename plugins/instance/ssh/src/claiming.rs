@@ -4,11 +4,11 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::time::Instant;
 
-use model::problem::excerpt;
-use model::{InstanceId, Opaque, tags};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::{Call, Error, InstanceSpec, Shortage};
+use types::problem::excerpt;
+use types::{InstanceId, Opaque, tags};
 
 use crate::declaration::DeclaredHost;
 use crate::fleet::{Fleet, problems};

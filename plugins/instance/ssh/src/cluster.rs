@@ -9,10 +9,10 @@ use blueprint::{
     Blueprint, CLUSTER_TAG, Cluster, Features, Layout, Machines, NodePool, PluginSettings, SshLogin,
     async_trait, wrong,
 };
-use model::problem::excerpt;
-use model::{Description, Opaque};
 use serde_json::{Value, json};
 use spi::{Error, Setup};
+use types::problem::excerpt;
+use types::{Description, Opaque};
 
 use crate::declaration::{self, DeclaredHost, Login};
 use crate::fleet::{Fleet, problems};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
-use model::Opaque;
-use model::problem::excerpt;
 use serde::Deserialize;
 use spi::ssh_keys::{KeyError, PublicKey};
 use spi::{Error, Location, NotMade};
+use types::Opaque;
+use types::problem::excerpt;
 
 /// Every host stores a copy of every record, and each session needs four file descriptors.
 const MAX_HOSTS: usize = 100;

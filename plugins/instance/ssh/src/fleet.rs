@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use model::tags::Tags;
-use model::{InstanceId, Millis};
 use spi::{Class, Error};
+use types::tags::Tags;
+use types::{InstanceId, Millis};
 
 use crate::failure::HostFailure;
 use crate::host::Host;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::operations::deadline;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use spi::{Call, Class, Error, Finding, InstanceSpec, Instances, LogChunk, Preflight};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 use crate::claiming::{ClaimRequest, SshProperties};
 use crate::declaration::DeclaredHost;

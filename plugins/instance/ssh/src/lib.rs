@@ -67,6 +67,6 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         .with_preflight(instances)
         .knowing_tokens()
         .restarting()
-        .listing_within(model::Millis(0))
+        .listing_within(types::Millis(0))
         .with_logs())
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::{Description, InstanceState, Opaque, RunStatus, tags};
 use spi::Location;
+use types::{Description, InstanceState, Opaque, RunStatus, tags};
 
 use crate::fleet::Fleet;
 use crate::host::Host;

@@ -3,8 +3,8 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use futures_util::future::join_all;
-use model::tags;
 use spi::{Error, InstanceSpec};
+use types::tags;
 
 use crate::claiming::SshProperties;
 use crate::declaration::DeclaredHost;

@@ -1,8 +1,8 @@
 //! What the hosts store. Later releases must be able to read this format.
 
-use model::InstanceId;
-use model::tags::Tags;
 use serde::{Deserialize, Serialize};
+use types::InstanceId;
+use types::tags::Tags;
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostRecord {

@@ -1,10 +1,11 @@
 //! The plugin's part of a `cluster`, as far as it needs no host.
 
 use blueprint::{Blueprint, Cluster};
-use model::{Description, InstanceId, objects};
+use model::objects;
 use serde_json::{Value, json};
 use spi::Setup;
 use ssh::ClusterBlueprint;
+use types::{Description, InstanceId};
 
 const HOST_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::operations::Operations;
-use model::InstanceId;
 use parking_lot::Mutex;
 use spi::{Class, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+use types::InstanceId;
 
 use crate::configuration::{Configuration, Resources, addresses};
 use crate::directory::{Directory, Entry};

@@ -10,12 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::tags;
-use model::{InstanceId, Problem};
 use serde::Deserialize;
 use serde_json::Value;
 use spi::{Error, InstanceSpec, secrets};
 use template::{Nowhere, Pass, Scope, Template};
+use types::tags;
+use types::{InstanceId, Problem};
 
 use crate::configuration::{ATTACH, Configuration, Fragment, Note, Resources};
 use crate::machine::{Arguments, MachineFields, TERRAFORM_DATA, machine, names};
@@ -232,9 +232,9 @@ fn render(value: &mut Value, scope: &Scope, has_plain_name: bool) -> Result<(), 
 
 #[cfg(test)]
 mod tests {
-    use model::Opaque;
-    use model::tags::Tags;
     use serde_json::json;
+    use types::Opaque;
+    use types::tags::Tags;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::tags::Tags;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use types::tags::Tags;
 
 use crate::machine::{Arguments, Machine, MachineFields, machine};
 

@@ -18,9 +18,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kit::state::{self, failed};
-use model::InstanceId;
 use serde_json::json;
 use spi::Error;
+use types::InstanceId;
 
 use crate::compose::Beside;
 use crate::configuration::{Configuration, Resources, address, addresses, is_id};

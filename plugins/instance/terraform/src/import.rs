@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use model::draft::{self, Yaml};
-use model::tags::{self, Tags};
-use model::{GroupSpec, InstanceId};
+use model::{GroupSpec, draft};
 use serde::Deserialize;
 use serde_json::Value;
 use spi::{Call, Class, Error, InstanceSpec};
+use types::InstanceId;
+use types::document::{self, Yaml};
+use types::tags::{self, Tags};
 
 use crate::applier::Applier;
 use crate::compose::compose;
@@ -50,8 +51,8 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Import>, Error> {
     let failed =
         |path: &Path, why: &dyn std::fmt::Display| Error::invalid(format!("{}: {why}", path.display()));
     let text =
-        |path: &Path| spi::read_limited(path, draft::LARGEST_FILE).map_err(|error| failed(path, &error));
-    let converted = draft::to_json(&path.display().to_string(), &text(path)?, Yaml::Unsaid);
+        |path: &Path| spi::read_limited(path, document::LARGEST_FILE).map_err(|error| failed(path, &error));
+    let converted = document::to_json(&path.display().to_string(), &text(path)?, Yaml::Unsaid);
     let converted = converted.map_err(|problems| Error::invalid(problems.to_string()))?;
     let written: Value = serde_json::from_str(&converted.json).map_err(Error::internal)?;
     let written: Written = spi::properties::read(written, &|_, _| None).map_err(|problems| {

@@ -25,10 +25,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::operations::{self, CALL_TIMEOUT};
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, Problem, RunStatus};
 use spi::{Call, Class, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 use tokio::time::Instant;
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, InstanceState, LogicalId, Opaque, Problem, RunStatus};
 
 use applier::Applier;
 use configuration::{Configuration, Fragment, Note, address};

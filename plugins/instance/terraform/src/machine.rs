@@ -1,9 +1,9 @@
 //! The types of resources that are machines, and where each of them keeps its tags and its boot script.
 
-use model::tags::Tags;
-use model::{InstanceState, LogicalId, RunStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use types::tags::Tags;
+use types::{InstanceState, LogicalId, RunStatus};
 
 use crate::text::{is_template, literal};
 use crate::user_data;

@@ -4,11 +4,11 @@ mod drift;
 mod moto;
 mod text;
 
-use model::plugin::PluginClass;
 use serde_json::{Value, json};
 use spi::conformance;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use types::plugin::PluginClass;
 
 use super::*;
 

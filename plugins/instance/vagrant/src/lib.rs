@@ -16,8 +16,6 @@ use async_trait::async_trait;
 use kit::operations::{self, CALL_TIMEOUT};
 use kit::process::Runner;
 use kit::state;
-use model::tags::Tags;
-use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -29,6 +27,8 @@ use spi::{
 use template::{Pass, Scope};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
+use types::tags::Tags;
+use types::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 
 use job::Progress;
 use machine::Machine;

@@ -18,9 +18,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit::state::{self, failed};
-use model::{InstanceId, Opaque};
 use spi::{Class, Error, InstanceSpec};
 use tokio::time::Instant;
+use types::{InstanceId, Opaque};
 
 use crate::job::{Job, Progress};
 

@@ -2,11 +2,11 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use model::plugin::PluginClass;
-use model::tags::INTENT;
 use spi::conformance;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use types::plugin::PluginClass;
+use types::tags::INTENT;
 
 use super::*;
 

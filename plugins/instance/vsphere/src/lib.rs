@@ -13,8 +13,8 @@ mod xml;
 use cloud::auth::Session;
 use cloud::settings::{Aliases, option};
 use cloud::{Api, Profile, Settings};
-use model::plugin::PluginClass;
 use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use types::plugin::PluginClass;
 
 const OPTIONS: &[KindOption] = cloud::options![
     option("endpoint", Some("GOVC_URL"), "host name or URL of vCenter, such as https://vcenter.example/sdk"),

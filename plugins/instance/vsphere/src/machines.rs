@@ -7,9 +7,9 @@ use cloud::{
     Created, Machine, Order, Phase, Power, Progress, Provider, Settings, async_trait, refused, unless_missing,
 };
 use kit::memo::Memo;
-use model::tags::Tags;
 use serde_json::json;
 use spi::{Class, Error};
+use types::tags::Tags;
 
 use crate::disks;
 use crate::extra_config::stored_setting;

@@ -1,10 +1,10 @@
 //! The properties of a virtual machine. The names are those of Docker's InfraKit, where it had them.
 
 use cloud::{Properties, refused, require};
-use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
+use types::{Opaque, Problem};
 
 /// The virtual machine to create for each member: a clone of `Template`, or a new machine that boots `isoPath`.
 #[derive(Deserialize, JsonSchema)]

@@ -2,9 +2,9 @@
 
 use cloud::Order;
 use data_encoding::BASE64;
-use model::tags::Tags;
 use serde_json::json;
 use spi::Error;
+use types::tags::Tags;
 
 use crate::disks;
 use crate::extra_config::setting;

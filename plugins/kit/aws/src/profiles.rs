@@ -41,7 +41,7 @@ impl Profiles {
             let path = expand_home(&variable(variable_name).unwrap_or_else(|| default.to_owned()));
             // As for the AWS CLI, an unreadable file is empty: a service may have no access to its home directory.
             let bytes = spi::read_limited(&path, MAX_FILE).unwrap_or_default();
-            let text = in_sdk_syntax(&model::draft::decode_text_lossy(&bytes));
+            let text = in_sdk_syntax(&types::document::decode_text_lossy(&bytes));
             // The SDK's error has no file name, so each file is parsed alone first.
             if let Err(why) = parse(&EnvConfigFiles::builder().with_contents(kind, &text).build()) {
                 let why = why.replacen("error parsing  on ", "", 1);

@@ -1,7 +1,7 @@
 //! The add-ons for a vendor's cloud controller and CSI driver.
 
-use model::tags;
 use serde_json::{Value, json};
+use types::tags;
 
 pub use crate::service_resources::{ServiceResource, ServiceResources};
 use crate::{CLUSTER_TAG, Cluster, reference};
@@ -94,7 +94,7 @@ impl AddOns<'_> {
 
 #[cfg(test)]
 mod tests {
-    use model::versions::VERSIONS;
+    use types::versions::VERSIONS;
 
     use super::*;
 

@@ -11,9 +11,9 @@ mod service_resources;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use model::{Description, Template};
 use serde_json::{Map, Value, json};
 use spi::{Error, Location, Setup};
+use types::{Description, Template};
 
 pub use async_trait::async_trait;
 pub use model::objects::cluster::{CONTROL_PLANE, Cluster, ImageSource, NodePool, Orchestrator};

@@ -1,8 +1,8 @@
 //! What a cloud controller creates at its provider.
 
 use async_trait::async_trait;
-use model::{Description, InstanceId};
 use spi::Error;
+use types::{Description, InstanceId};
 
 /// A load balancer that the cloud controller has created for a Service, or a part of such a load balancer.
 #[derive(Clone)]

@@ -205,8 +205,8 @@ pub fn read_file(path: &str) -> Result<String, Error> {
     let bytes = spi::read_limited(path.as_ref(), MAX_CREDENTIALS_FILE).map_err(|error| {
         unavailable(format!("cannot read {path}: {error}; check the plugin's credentials"))
     })?;
-    let text =
-        model::draft::decode_text(&bytes).map_err(|it| unavailable(format!("cannot read {path}: {it}")))?;
+    let text = types::document::decode_text(&bytes)
+        .map_err(|it| unavailable(format!("cannot read {path}: {it}")))?;
     spi::credential::trimmed("", &text)
         .ok_or_else(|| unavailable(format!("{path} is empty; check the plugin's credentials")))
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::memo::Memo;
-use model::{InstanceId, tags};
 use spi::{Class, Creation, Error, Shortage, Turns};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
+use types::{InstanceId, tags};
 
 use crate::deadline::{self, as_one_call, at_most};
 use crate::deletion::Target;

@@ -4,8 +4,8 @@ mod records;
 
 use std::sync::Arc;
 
-use model::InstanceId;
 use spi::{Class, Error};
+use types::InstanceId;
 
 use crate::deadline::{self, as_one_change, with_timeout};
 use crate::errors::retryable;

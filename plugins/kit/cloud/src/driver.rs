@@ -7,14 +7,14 @@ use async_trait::async_trait;
 use kit::memo::Memo;
 use kit::operations::{self, Operations};
 use kit::tags::has_all;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, Opaque};
 use ring::digest::{SHA256, digest};
 use spi::{
     Call, Class, Creation, Error, Finding, InstanceSpec, Instances, LogChunk, NotMade, Plugin, Preflight,
     Promised, Promises, Setup,
 };
 use tokio::time::{Instant, timeout};
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, Opaque};
 
 use crate::creation::Creations;
 use crate::deadline::{self, Lane, as_one_call, with_timeout, within};

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use kit::memo::Memo;
 use kit::tags::has_all;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, RunStatus};
 use spi::{Class, Error, Shortage, Turns};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, RunStatus};
 
 use crate::deadline::{self, Lane};
 use crate::deletion::Deletions;

@@ -1,7 +1,7 @@
 //! Reads and builds the JSON documents of providers.
 
-use model::tags::Tags;
 use serde_json::Value;
+use types::tags::Tags;
 
 /// A string, or a number in decimal. Anything else is empty.
 pub fn text(value: &Value) -> String {

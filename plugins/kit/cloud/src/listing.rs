@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit::listing::Freshness;
-use model::{Description, InstanceId, Millis, RunStatus};
 use parking_lot::{Mutex, MutexGuard};
 use spi::{Error, NotMade, Plugin, Setup};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+use types::{Description, InstanceId, Millis, RunStatus};
 
 use crate::auth::unavailable;
 use crate::deadline::{self, Lane};

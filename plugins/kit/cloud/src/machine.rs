@@ -1,9 +1,9 @@
 //! A machine as a provider reports it.
 
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 use serde_json::{Value, json};
 use spi::Location;
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 
 /// Where a machine is in its life cycle.
 #[derive(Debug, Clone, PartialEq, Eq)]

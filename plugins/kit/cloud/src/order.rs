@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use kit::boot;
-use model::Opaque;
-use model::tags::{self, Tags};
 use ring::digest::{SHA256, digest};
 use spi::{Call, Error, InstanceSpec};
+use types::Opaque;
+use types::tags::{self, Tags};
 
 use crate::properties::{Properties, refused};
 

@@ -1,10 +1,10 @@
 //! Reads and checks the properties of a plugin.
 
-use model::problem::excerpt;
-use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use spi::{Error, Schema};
+use types::problem::excerpt;
+use types::{Opaque, Problem};
 
 /// The properties of one kind of plugin.
 pub trait Properties: DeserializeOwned + JsonSchema {

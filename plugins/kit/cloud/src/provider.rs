@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::Opaque;
-use model::plugin::PluginClass;
-use model::tags::Tags;
 use serde_json::Value;
 use spi::{Class, Error, Shortage};
+use types::Opaque;
+use types::plugin::PluginClass;
+use types::tags::Tags;
 
 use crate::json::text;
 use crate::machine::Machine;

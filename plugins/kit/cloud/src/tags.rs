@@ -1,8 +1,8 @@
 //! The forms in which providers store tags. Each returns any tag unchanged, and refuses one that does not fit.
 
 pub use kit::tags::Codec;
-use model::tags::{self, Tags};
 use spi::Error;
+use types::tags::{self, Tags};
 
 use crate::properties::refused;
 

@@ -97,7 +97,7 @@ impl Boot {
         }
     }
 
-    fn conflicts(&self) -> Vec<model::Problem> {
+    fn conflicts(&self) -> Vec<types::Problem> {
         let has_kernel = self.prefix.is_some() || self.kernel.is_some();
         [
             (

@@ -20,7 +20,7 @@ pub(crate) fn of_disk(header: &[u8]) -> &'static str {
 pub(crate) fn check(role: Role, header: &[u8], size: u64) -> Result<(), Defect> {
     let expected = match role {
         // An image may need no arguments.
-        Role::Cmdline if size <= MAX_CMDLINE && model::draft::decode_text(header).is_ok() => {
+        Role::Cmdline if size <= MAX_CMDLINE && types::document::decode_text(header).is_ok() => {
             return Ok(());
         }
         Role::Cmdline => return Err(Defect::NotACommandLine),

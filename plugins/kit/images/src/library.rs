@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::operations::{CALL_TIMEOUT, Operations};
-use model::Opaque;
 use parking_lot::{Mutex, MutexGuard};
 use spi::{Error, Finding, InstanceSpec, KindOption, NotMade, Preflight, Scripts, Setup};
 use tokio::time::Instant;
+use types::Opaque;
 
 use crate::boot::Boot;
 use crate::digest::{Digest, sha256};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use model::Opaque;
 use serde_json::value::RawValue;
+use types::Opaque;
 
 use crate::boot::Boot;
 use crate::digest::Digest;

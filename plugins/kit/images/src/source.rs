@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kit::http::Uri;
-use model::Problem;
 use spi::{Class, Error};
+use types::Problem;
 
 /// What a file is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

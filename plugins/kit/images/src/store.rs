@@ -24,7 +24,7 @@ use crate::source::Role;
 
 /// How many unused images of one origin are retained. The managers store as many revisions of a group. Images that were only
 /// planned are counted separately, so that they cannot displace the image that a rollback needs.
-const MAX_UNUSED_PER_ORIGIN: usize = model::limits::MOST_REVISIONS;
+const MAX_UNUSED_PER_ORIGIN: usize = types::limits::MOST_REVISIONS;
 /// An older partial copy belongs to a process that was killed.
 const PARTIAL_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 

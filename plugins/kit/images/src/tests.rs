@@ -6,10 +6,10 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use model::Opaque;
 use serde_json::json;
 use spi::{Class, Setup};
 use tempfile::TempDir;
+use types::Opaque;
 
 use crate::{Boot, Image, Images};
 

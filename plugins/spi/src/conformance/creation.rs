@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use model::{InstanceId, tags};
+use types::{InstanceId, tags};
 
 use super::{Bench, LISTING_INTERVAL, has};
 use crate::call::Call;

@@ -1,7 +1,7 @@
 //! The checks of flavor plugins.
 
-use model::tags::{self, Tags};
-use model::{Allocation, Description, LogicalId, Opaque};
+use types::tags::{self, Tags};
+use types::{Allocation, Description, LogicalId, Opaque};
 
 use super::{Report, Run};
 use crate::client::Client;

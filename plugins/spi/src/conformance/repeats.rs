@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::{InstanceId, tags};
+use types::{InstanceId, tags};
 
 use super::{Bench, has};
 use crate::call::{Call, Epoch, since_boot};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::InstanceId;
 use serde::{Deserialize, Serialize};
+use types::InstanceId;
 
 use super::l4::{Check, HealthCheck, LoadBalancer, Route};
 use crate::call::Call;

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::{GroupId, Opaque};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use types::{GroupId, Opaque};
 
 use super::group::{self, ALL, Groups, Members, meant, names};
 use crate::call::Call;

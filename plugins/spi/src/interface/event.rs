@@ -10,9 +10,9 @@ use futures_util::{Stream, StreamExt, stream};
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::header::ACCEPT;
-use model::Opaque;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
+use types::Opaque;
 
 use crate::call::Call;
 use crate::client::{Client, Remote};

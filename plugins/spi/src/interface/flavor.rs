@@ -7,8 +7,8 @@ pub(crate) mod server;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::{Allocation, Description, GroupId, Health, Opaque};
 use serde::{Deserialize, Serialize};
+use types::{Allocation, Description, GroupId, Health, Opaque};
 
 use super::instance::InstanceSpec;
 use crate::context::{Context, CredentialsRequest, Review, Scope};

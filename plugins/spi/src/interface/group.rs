@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::{Description, GroupId, InstanceId, Opaque};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use types::{Description, GroupId, InstanceId, Opaque};
 
 use super::instance::{self, Shown};
 use super::metadata;

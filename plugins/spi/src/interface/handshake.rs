@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use model::Millis;
-use model::plugin::PluginClass;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use types::Millis;
+use types::plugin::PluginClass;
 
 use super::{event, flavor, instance};
 use crate::call::Call;

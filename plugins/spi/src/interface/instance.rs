@@ -14,9 +14,9 @@ mod state;
 mod zones;
 
 use async_trait::async_trait;
-use model::tags::{self, Tags};
-use model::{Allocation, Description, InstanceId, LogicalId, Opaque};
 use serde_json::value::RawValue;
+use types::tags::{self, Tags};
+use types::{Allocation, Description, InstanceId, LogicalId, Opaque};
 
 pub use creation::Creation;
 pub(crate) use described::{Described, Shown};

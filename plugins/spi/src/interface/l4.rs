@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::InstanceId;
 use serde::{Deserialize, Serialize};
+use types::InstanceId;
 
 use crate::call::Call;
 use crate::client::{Client, Remote};

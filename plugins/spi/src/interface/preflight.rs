@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::Opaque;
 use serde::{Deserialize, Serialize};
+use types::Opaque;
 
 use super::instance::{InstanceSpec, Spec};
 use crate::call::Call;

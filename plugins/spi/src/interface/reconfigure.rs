@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::InstanceId;
 use serde::{Deserialize, Serialize};
+use types::InstanceId;
 
 use super::instance::{InstanceSpec, Spec};
 use crate::call::Call;

@@ -1,8 +1,8 @@
 //! `Resource/0.1.1`: plugins of 2017 that make whole sets of things from one spec. The client and its
 //! messages: nothing here serves it.
 
-use model::Opaque;
 use serde::{Deserialize, Serialize};
+use types::Opaque;
 
 use crate::client::{Client, Remote};
 use crate::error::Error;

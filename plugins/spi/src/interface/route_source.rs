@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::Opaque;
 use serde::{Deserialize, Serialize};
+use types::Opaque;
 
 use super::l4::Route;
 use crate::call::Call;

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use model::{Allocation, Opaque, Problem};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use types::{Allocation, Opaque, Problem};
 
 use super::handshake::Hello;
 use crate::call::Call;
@@ -244,8 +244,8 @@ impl About {
 mod tests {
     use std::sync::Arc;
 
-    use model::{Allocation, Description, Opaque};
     use serde_json::json;
+    use types::{Allocation, Description, Opaque};
 
     use super::*;
     use crate::interface::flavor::{Flavors, Index, Verdict};

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::Opaque;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use types::Opaque;
 
 use super::controller::{self, Spec};
 use crate::call::Call;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::Millis;
+use types::Millis;
 
 use crate::call::Call;
 use crate::extensions;

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 use super::*;
 use crate::call::Call;
@@ -156,7 +156,7 @@ async fn a_plugin_that_claims_to_know_tokens_and_does_not_is_found_out() {
         let _running = serve(dir.path(), "shelf", plugin).expect("it is served");
         let client = Directory::new(dir.path()).find(&"shelf".into()).expect("found").client();
         let report = crate::conformance::instances(&client, "", &Opaque::from_json("{}")).await;
-        assert_eq!(report.class, Some(model::plugin::PluginClass::C), "it is measured, not believed");
+        assert_eq!(report.class, Some(types::plugin::PluginClass::C), "it is measured, not believed");
         let outcome = |law: &str| {
             report.checks.iter().find(|(known, _)| *known == law).map(|(_, outcome)| outcome.clone())
         };
@@ -188,8 +188,8 @@ impl crate::Promises for Fickle {
 #[tokio::test]
 async fn a_plugin_that_depends_on_others_promises_at_each_handshake_what_they_allow() {
     use crate::interface::{RESTART, START};
-    use model::Millis;
-    use model::plugin::PluginClass;
+    use types::Millis;
+    use types::plugin::PluginClass;
 
     let whole =
         crate::Promised { class: PluginClass::A, lists_within: Millis(0), starts: true, restarts: true };

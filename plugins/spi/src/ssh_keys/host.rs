@@ -33,7 +33,7 @@ impl Fingerprint {
         Some(Self(Sha256::digest(public).into()))
     }
 
-    /// The value for [`model::tags::HOST_KEY`]. Its 52 lower-case letters and digits need no escaping at any provider.
+    /// The value for [`types::tags::HOST_KEY`]. Its 52 lower-case letters and digits need no escaping at any provider.
     pub fn to_tag(self) -> String {
         BASE32_NOPAD.encode(&self.0).to_ascii_lowercase()
     }

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::tags::Tags;
-use model::{Allocation, Description, Health, InstanceState, Opaque, RunStatus};
 use spi::{
     Call, Class, Client, Directory, Flavors, Follower, Index, InstanceSpec, Instances, LONGEST_ID,
     LONGEST_TEXT,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
+use types::tags::Tags;
+use types::{Allocation, Description, Health, InstanceState, Opaque, RunStatus};
 
 /// Answers every request with these bytes.
 fn canned(dir: &Path, body: impl Into<Vec<u8>>) -> Client {
@@ -260,15 +260,15 @@ impl Instances for Mirror {
         Ok(())
     }
 
-    async fn provision(&self, _: &InstanceSpec, _: &Call) -> Result<model::InstanceId, spi::Error> {
+    async fn provision(&self, _: &InstanceSpec, _: &Call) -> Result<types::InstanceId, spi::Error> {
         Ok("i".into())
     }
 
-    async fn label(&self, _: &model::InstanceId, _: &Tags, _: &Call) -> Result<(), spi::Error> {
+    async fn label(&self, _: &types::InstanceId, _: &Tags, _: &Call) -> Result<(), spi::Error> {
         Ok(())
     }
 
-    async fn destroy(&self, _: &model::InstanceId, _: &str, _: &Call) -> Result<(), spi::Error> {
+    async fn destroy(&self, _: &types::InstanceId, _: &str, _: &Call) -> Result<(), spi::Error> {
         Ok(())
     }
 
@@ -285,7 +285,7 @@ async fn a_state_arrives_as_it_was_reported() {
             status: RunStatus::Failed,
             ended: true,
             exit_code: Some(137),
-            since: Some(model::Timestamp(1_714_557_601_250)),
+            since: Some(types::Timestamp(1_714_557_601_250)),
             message: "out of memory".into(),
         }),
     ] {

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use model::{Opaque, PluginName};
 use spi::Directory;
+use types::{Opaque, PluginName};
 
 /// Stops the process when the test ends.
 struct Running(Child);
@@ -60,7 +60,7 @@ async fn the_plugin_in_one_file_keeps_the_contract() {
     };
     let report = spi::conformance::instances(&client, "", &Opaque::from_json("{}")).await;
     assert!(report.passed(), "{report}");
-    assert_eq!(report.class, Some(model::plugin::PluginClass::A));
+    assert_eq!(report.class, Some(types::plugin::PluginClass::A));
 
     let pid = rustix::process::Pid::from_child(&running.0);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");

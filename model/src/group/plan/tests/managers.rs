@@ -5,8 +5,8 @@ use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, 
 use crate::group::observed::{Backoff, Refusals};
 use crate::group::spec::OnFailure;
 use crate::ids::NodeId;
+use crate::joining::JOIN_TOKEN;
 use crate::limits::{HEALTH_EVERY, MANAGERS_REST, UNHEALTHY_FOR};
-use crate::managers::joining::JOIN_TOKEN;
 use crate::managers::retirement::Retirement;
 
 fn managers(version: &str, allocation: Allocation) -> GroupSpec {

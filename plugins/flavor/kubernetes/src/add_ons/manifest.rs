@@ -5,9 +5,9 @@ use std::fmt;
 use data_encoding::BASE64;
 use kit::packed_manifest;
 use kube::core::GroupVersionKind;
-use model::{Problems, draft};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use types::{Problems, document};
 
 use crate::machine::short_hash;
 
@@ -115,8 +115,8 @@ fn unpacked(items: Vec<Value>) -> Result<Vec<Value>, String> {
 
 fn documents(manifest: Manifest) -> Result<Vec<Value>, String> {
     let result = match manifest {
-        Manifest::Downloaded(bytes) => draft::manifest::read("", &bytes),
-        Manifest::Inline(Value::Array(items)) => draft::manifest::of_list(unpacked(items)?),
+        Manifest::Downloaded(bytes) => document::manifest::read("", &bytes),
+        Manifest::Inline(Value::Array(items)) => document::manifest::of_list(unpacked(items)?),
         Manifest::Inline(Value::String(text)) if packed_manifest::is_path(&text) => {
             return Err(
                 "Manifest has no objects, and can be a path only in `Kubernetes.AddOns` of a cluster's file"
@@ -126,7 +126,7 @@ fn documents(manifest: Manifest) -> Result<Vec<Value>, String> {
         Manifest::Inline(Value::String(text)) => {
             return match packed_manifest::unpack(&text) {
                 Some(objects) => objects.map_err(|it| it.to_string()),
-                None => draft::manifest::read("", text.as_bytes())
+                None => document::manifest::read("", text.as_bytes())
                     .map_err(|it| without_quotes_of(&text, &first_problem(&it))),
             };
         }

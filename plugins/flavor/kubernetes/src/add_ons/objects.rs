@@ -9,8 +9,8 @@ use kit::memo::Memo;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions};
 use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client, ResourceExt};
-use model::failpoints::{Protection, is_left_out};
 use serde_json::{Value, json};
+use types::failpoints::{Protection, is_left_out};
 
 use super::manifest::{self, LABEL, Object, ObjectId};
 use super::readiness::Observation;

@@ -3,11 +3,11 @@
 use std::convert::Infallible;
 
 use kube::client::Body;
-use model::failpoints::leave_out;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
+use types::failpoints::leave_out;
 
 use super::*;
 use crate::watch::lock;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use kit::fetch;
-use model::draft::manifest::MAX_BYTES;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout};
+use types::document::manifest::MAX_BYTES;
 
 use super::manifest::{self, Manifest, Object};
 use crate::machine::short_hash;

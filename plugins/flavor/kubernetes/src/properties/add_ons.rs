@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use model::Problem;
-use model::problem::excerpt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
+use types::Problem;
+use types::problem::excerpt;
 
 use super::problems::{is_name, problem};
 

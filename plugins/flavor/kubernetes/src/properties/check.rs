@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use model::problem::excerpt;
-use model::{Allocation, Millis, Problem};
 use serde_json::{Map, Value, json};
 use spi::Error;
 use spi::workloads::{Amounts, CPU, MEMORY, STORAGE};
+use types::problem::excerpt;
+use types::{Allocation, Millis, Problem};
 
 use super::problems::is_name;
 use super::{

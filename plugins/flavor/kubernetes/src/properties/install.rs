@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use model::Problem;
-use model::problem::excerpt;
-use model::versions::{VERSIONS, numbers};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::{Architecture, BootService};
+use types::Problem;
+use types::problem::excerpt;
+use types::versions::{VERSIONS, numbers};
 
 use super::problems::{is_url, problem};
 use super::runtime::Runtime;

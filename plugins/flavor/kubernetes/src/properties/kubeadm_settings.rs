@@ -3,9 +3,9 @@
 //! An unknown field is only a warning: kubeadm ignores it, and a later kubeadm may know it. Stored specs are not checked, so that
 //! their groups keep healing.
 
-use model::Problem;
-use model::problem::{bounded, excerpt, nearest};
 use serde_json::{Map, Value};
+use types::Problem;
+use types::problem::{bounded, excerpt, nearest};
 
 use super::{Kubeadm, problem};
 use Shape::{Any, Flag, List, MapOf, Number, Object, Text};

@@ -1,6 +1,6 @@
 //! Describes what is wrong with a property.
 
-use model::Problem;
+use types::Problem;
 
 pub(crate) fn problem(
     path: impl Into<String>,

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use model::Problem;
-use model::problem::excerpt;
-use model::versions::VERSIONS;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::Architecture;
+use types::Problem;
+use types::problem::excerpt;
+use types::versions::VERSIONS;
 
 use super::problems::{is_url, problem};
 

@@ -1,6 +1,6 @@
 use std::process::Command;
 
-use model::Health;
+use types::Health;
 
 use super::*;
 use crate::machine::NODE_TAG;
@@ -54,7 +54,7 @@ async fn no_machine_initializes_beside_an_unknown_api_server() {
 async fn without_an_api_server_health_is_unknown_and_nothing_may_be_replaced() {
     let managers = Managers::new().established().await;
     let tags = Tags::from([(NODE_TAG.into(), "node".into())]);
-    let instance = model::Description {
+    let instance = types::Description {
         id: "i".into(),
         logical_id: Some(ADDRESSES[0].into()),
         tags,
@@ -134,7 +134,7 @@ async fn a_control_plane_that_is_merely_unknown_does_not_let_a_worker_skip_its_d
     let managers = Managers::new().established().await;
     let tags = Tags::from([(NODE_TAG.into(), "node".into())]);
     let instance =
-        model::Description { id: "i".into(), logical_id: None, tags, properties: None, state: None };
+        types::Description { id: "i".into(), logical_id: None, tags, properties: None, state: None };
     for (incomplete, expected) in
         [(Some(false), Ok(())), (Some(true), Err(spi::Class::Conflict)), (None, Err(spi::Class::Conflict))]
     {
@@ -163,10 +163,10 @@ async fn the_names_of_nodes_are_not_redacted_as_parts_of_secrets() {
     let mut managers = Managers::new();
     let name = managers.prepare(CONTROL, ADDRESSES[0], "a", json!({})).await.unwrap().tags[NODE_TAG].clone();
     let secret = |(name, value): (String, String)| {
-        (model::secret::SecretName::new(name), model::access::Secret::new(value.as_bytes()))
+        (types::secret::SecretName::new(name), types::secret::Secret::new(value.as_bytes()))
     };
     assert_eq!(
-        model::secret::redacted(&name, &managers.secrets.into_iter().map(secret).collect::<Vec<_>>()),
+        types::secret::redacted(&name, &managers.secrets.into_iter().map(secret).collect::<Vec<_>>()),
         name
     );
 }

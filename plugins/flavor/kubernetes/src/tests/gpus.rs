@@ -1,4 +1,4 @@
-use model::Health;
+use types::Health;
 
 use super::*;
 use crate::health::gpu_health;

@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use kit::boot::{step_name, steps_of};
-use model::versions::VERSIONS;
 use sha2::{Digest, Sha256};
+use types::versions::VERSIONS;
 
 use super::*;
 

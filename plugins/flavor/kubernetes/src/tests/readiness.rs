@@ -1,5 +1,5 @@
 use k8s_openapi::api::core::v1::{Node, Pod};
-use model::Health;
+use types::Health;
 
 use super::*;
 use crate::health::{control_plane_fault, unfinished_boot};

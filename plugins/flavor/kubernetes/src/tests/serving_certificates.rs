@@ -33,7 +33,7 @@ fn request(user: &str, params: &CertificateParams) -> Value {
 async fn review(request: Value, is_read_only: bool) -> (bool, Vec<String>) {
     let listed =
         json!({"Addresses": ["10.0.0.2", "2001:db8::1"], "PrivateDnsName": "ip-10-0-0-2.ec2.internal"});
-    let instance = model::Description {
+    let instance = types::Description {
         id: "i".into(),
         logical_id: None,
         tags: Tags::from([(NODE_TAG.into(), "a".into())]),

@@ -64,7 +64,7 @@ fn pod_with_path(path: &str) -> Value {
 fn member(node: &str, known: &[&str]) -> VolumeQuery {
     let tags = Tags::from([(NODE_TAG.into(), node.into())]);
     let instance =
-        model::Description { id: node.into(), logical_id: None, tags, properties: None, state: None };
+        types::Description { id: node.into(), logical_id: None, tags, properties: None, state: None };
     VolumeQuery { instance, known: known.iter().map(|it| (*it).to_owned()).collect() }
 }
 

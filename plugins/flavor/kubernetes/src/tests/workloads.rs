@@ -59,7 +59,7 @@ fn snapshot(changes: Value, members: &[&str], all: &[Value]) -> Snapshot {
             objects.volumes.insert(number.to_string(), VolumeSummary::of(&parse(object)).into());
         }
     }
-    let member = |name: &&str| model::Description {
+    let member = |name: &&str| types::Description {
         id: format!("i-{name}").into(),
         logical_id: None,
         tags: Tags::from([(NODE_TAG.into(), (*name).into())]),

@@ -1,4 +1,4 @@
-use model::tags::{self, Tags};
+use types::tags::{self, Tags};
 
 use super::*;
 use crate::address::Address;

@@ -1,7 +1,7 @@
 use bollard::models::Service;
-use model::Opaque;
 use serde_json::{Value, json};
 use spi::workloads::{Amounts, CPU, MEMORY};
+use types::Opaque;
 
 use super::*;
 use crate::fake::{self, member};

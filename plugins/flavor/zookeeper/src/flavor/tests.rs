@@ -1,4 +1,4 @@
-use model::tags;
+use types::tags;
 
 use super::*;
 use crate::fake::{How, Lab, PASSWORD, ip};

@@ -2,8 +2,8 @@
 
 use blueprint::Cluster;
 use blueprint::cloud_controller::{AddOns, Program, volume_tags};
-use model::versions::VERSIONS;
 use serde_json::{Value, json};
+use types::versions::VERSIONS;
 
 /// The vendor publishes its digests only for this registry.
 const DRIVER: &str = "registry.k8s.io/provider-aws/aws-ebs-csi-driver:v1.53.0";

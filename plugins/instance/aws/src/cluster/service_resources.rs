@@ -2,9 +2,9 @@
 
 use blueprint::cloud_controller::{ServiceResource, ServiceResources};
 use blueprint::{CLUSTER_TAG, async_trait};
-use model::{Description, InstanceId};
 use serde_json::{Value, json};
 use spi::Error;
+use types::{Description, InstanceId};
 
 use super::add_ons::OWNED;
 use crate::api::Api;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::operations::CALL_TIMEOUT;
-use model::InstanceId;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
 use tokio::time::{Instant, sleep};
+use types::InstanceId;
+use types::tags::Tags;
 
 use super::listing::{TERMINATED_BY_REQUEST, has_ended, state_of};
 use super::{Ec2, checked};

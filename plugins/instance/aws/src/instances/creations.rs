@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cloud::listing::Instances;
-use model::InstanceId;
 use serde_json::Value;
 use spi::{Call, Creation, Error, InstanceSpec};
 use tokio::time::Instant;
+use types::InstanceId;
 
 use super::launch::Offering;
 use super::listing::{has_ended, id_of, is_released, state_of};

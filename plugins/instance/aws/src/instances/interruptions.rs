@@ -4,10 +4,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::tags::{self as names, Tags};
 use serde_json::{Value, json};
 use spi::{Error, Event};
 use tokio::time::{Instant, sleep};
+use types::tags::{self as names, Tags};
 
 use super::{Ec2, InstanceType};
 use crate::tags;

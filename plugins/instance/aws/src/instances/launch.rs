@@ -13,10 +13,10 @@
 use std::net::Ipv4Addr;
 
 use kit::operations;
-use model::tags::{self as names, Tags};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use spi::{Call, Class, Error, InstanceSpec, Placement, Shortage};
+use types::tags::{self as names, Tags};
 
 use super::listing::has_ended;
 use super::properties::{Spot, contains};

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use cloud::listing::Instances;
 use kit::listing::state;
-use model::tags::{self as names, Tags};
-use model::{Description, InstanceId, Opaque, RunStatus};
 use serde_json::{Value, json};
 use spi::{Error, Location};
 use tokio::time::Instant;
+use types::tags::{self as names, Tags};
+use types::{Description, InstanceId, Opaque, RunStatus};
 
 use super::{Ec2, volumes};
 use crate::wire::{items, text};

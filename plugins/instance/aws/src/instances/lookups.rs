@@ -1,9 +1,9 @@
 //! Asks AWS about what the properties name, so that a mistake is refused at plan time.
 
 use futures_util::future::join_all;
-use model::Opaque;
 use serde_json::{Value, json};
 use spi::{Call, Class, Error, InstanceSpec};
+use types::Opaque;
 
 use super::launch::Offering;
 use super::{Ec2, InstanceType, Launch};

@@ -6,12 +6,12 @@ use std::net::Ipv4Addr;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use kit::boot;
-use model::tags::Tags;
-use model::{Allocation, Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use spi::Error;
+use types::tags::Tags;
+use types::{Allocation, Opaque, Problem};
 
 use crate::shapes::{self, none_of, problem};
 use crate::tags;

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::{Error, InstanceSpec};
 use tokio::time::Instant;
+use types::tags::Tags;
 
 use super::properties::devices;
 use super::{Ec2, Launch};
@@ -64,7 +64,7 @@ pub(super) fn check(spec: &InstanceSpec) -> Result<(), Error> {
             other.id, other.kind
         )));
     }
-    if !spec.attachments.is_empty() && spec.tags.get(model::tags::EXCLUSIVE).is_some_and(|it| it == "false") {
+    if !spec.attachments.is_empty() && spec.tags.get(types::tags::EXCLUSIVE).is_some_and(|it| it == "false") {
         return Err(Error::invalid(
             "the members of a group cannot share an EBS volume; give the group LogicalIDs, and each its own volume",
         ));
@@ -75,7 +75,7 @@ pub(super) fn check(spec: &InstanceSpec) -> Result<(), Error> {
 /// The tags that record the volumes of an instance. The second makes the managers destroy it before they create its replacement.
 pub(super) fn tag(volumes: &[Volume]) -> Tags {
     let pairs: Vec<String> = volumes.iter().map(|it| format!("{}:{}", it.id, it.device)).collect();
-    let tags = [(WANTED_TAG, pairs.join(" ")), (model::tags::EXCLUSIVE, "true".to_owned())];
+    let tags = [(WANTED_TAG, pairs.join(" ")), (types::tags::EXCLUSIVE, "true".to_owned())];
     tags.into_iter().filter(|_| !volumes.is_empty()).map(|(key, value)| (key.to_owned(), value)).collect()
 }
 

@@ -3,10 +3,10 @@
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
-use model::RunStatus;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::RunStatus;
+use types::tags::Tags;
 
 use super::definition::{Definition, Resource, Service, Step, Uniqueness, add_tags, if_found};
 use crate::account::Account;

@@ -1,12 +1,12 @@
 //! What distinguishes one resource type from another, and how its properties are read.
 
 use async_trait::async_trait;
-use model::draft::nearest;
-use model::problem::excerpt;
-use model::tags::{self as names, Tags};
-use model::{Opaque, RunStatus};
 use serde_json::{Map, Value};
 use spi::Error;
+use types::problem::excerpt;
+use types::problem::nearest;
+use types::tags::{self as names, Tags};
+use types::{Opaque, RunStatus};
 
 use super::rules::{self, Rules};
 use crate::account::Account;
@@ -216,7 +216,7 @@ impl Definition {
             .into_iter()
             .chain(self.steps.iter().map(|it| it.property))
             .collect();
-        for name in written.keys().take(model::problem::MAX_PROBLEMS) {
+        for name in written.keys().take(types::problem::MAX_PROBLEMS) {
             let remedy = nearest(name, &known)
                 .map_or_else(|| format!("use {}", known.join(", ")), |it| format!("did you mean `{it}`?"));
             problems.push(problem(

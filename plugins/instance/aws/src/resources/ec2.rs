@@ -2,11 +2,11 @@
 
 use async_trait::async_trait;
 use kit::operations::CALL_TIMEOUT;
-use model::RunStatus;
-use model::tags::{LOGICAL_ID, Tags};
 use serde_json::{Value, json};
 use spi::Error;
 use tokio::time::Instant;
+use types::RunStatus;
+use types::tags::{LOGICAL_ID, Tags};
 
 use super::definition::{Definition, Resource, Service, Step, Uniqueness};
 use crate::account::Account;

@@ -1,10 +1,10 @@
 //! Network and application load balancers. An ingress adds their listeners and target groups.
 
 use async_trait::async_trait;
-use model::RunStatus;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::RunStatus;
+use types::tags::Tags;
 
 use super::definition::{Definition, Resource, Service, Step, Uniqueness, add_tags};
 use crate::account::Account;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ipnet::IpNet;
-use model::InstanceId;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::{Call, ChangeMethod, Error, InstanceSpec, Instances, Reconfigure};
+use types::InstanceId;
+use types::tags::Tags;
 
 use super::Resources;
 use super::definition::{Definition, Requests, Uniqueness};
@@ -229,7 +229,7 @@ mod tests {
             "AuthorizeSecurityGroupEgressInput": {"IpPermissions": [rule("10.0.0.0/8")]},
         });
         let definition = super::super::all().find(|it| it.subtype == "ec2-securitygroup").expect("the type");
-        let spec = definition.read(&model::Opaque::from_json(spec.to_string())).expect("valid properties");
+        let spec = definition.read(&types::Opaque::from_json(spec.to_string())).expect("valid properties");
         for (tag, corrections) in [("other", 0), (rules::RESTRICTED_TAG, 1)] {
             let rules = [rule("10.0.0.0/8"), rule("0.0.0.0/0")];
             let actual = json!({"IpPermissionsEgress": rules, "TagSet": [{"Key": tag, "Value": "true"}]});
@@ -250,7 +250,7 @@ mod tests {
         ] {
             let definition = super::super::all().find(|it| it.subtype == subtype).expect("the type");
             let read = |it: &Value| {
-                definition.read(&model::Opaque::from_json(it.to_string())).expect("valid properties")
+                definition.read(&types::Opaque::from_json(it.to_string())).expect("valid properties")
             };
             assert_eq!(can_coexist(definition, &read(&from), &read(&to)), expected, "{from} to {to}");
         }

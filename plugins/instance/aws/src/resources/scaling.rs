@@ -1,10 +1,10 @@
 //! Classic load balancers, Auto Scaling groups and launch configurations.
 
 use async_trait::async_trait;
-use model::RunStatus;
-use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::RunStatus;
+use types::tags::Tags;
 
 use super::definition::{Definition, Resource, Service, Step, Uniqueness, add_tags, if_found};
 use crate::account::Account;

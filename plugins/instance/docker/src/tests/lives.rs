@@ -1,6 +1,6 @@
 //! Init, states and ends of real containers.
 
-use model::RunStatus::{Failed, Paused, Running, Starting, Stopped};
+use types::RunStatus::{Failed, Paused, Running, Starting, Stopped};
 
 use super::*;
 use crate::fake::{Fake, Reply};

@@ -50,7 +50,7 @@ fn read() -> Result<Option<SavedLogin>, Error> {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         other => other.map_err(|it| unusable(format!("cannot read {path}: {it}")))?,
     };
-    let text = model::draft::decode_text_lossy(&bytes);
+    let text = types::document::decode_text_lossy(&bytes);
     // The parser's own message quotes the line, which may have a token.
     let config: Config = toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|it| text.get(..it.start)).unwrap_or_default();

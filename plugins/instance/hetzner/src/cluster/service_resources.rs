@@ -4,9 +4,9 @@ use blueprint::cloud_controller::{ServiceResource, ServiceResources};
 use blueprint::{CLUSTER_TAG, async_trait};
 use cloud::json::{items, text};
 use cloud::{Request, unless_missing};
-use model::{Description, InstanceId};
 use serde_json::Value;
 use spi::Error;
+use types::{Description, InstanceId};
 
 use crate::project::{LOAD_BALANCERS, Project, SERVERS};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cloud::{async_trait, within};
-use model::InstanceId;
 use serde_json::Value;
 use spi::{Call, ChangeMethod, Error, InstanceSpec, Reconfigure};
+use types::InstanceId;
 
 use super::inventory::Inventory;
 use crate::labels::LABELS;

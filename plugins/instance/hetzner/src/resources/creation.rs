@@ -6,11 +6,11 @@ use std::time::Duration;
 use cloud::json::text;
 use cloud::{Order, Progress, Request, retryable};
 use kit::memo::Memo;
-use model::{InstanceId, tags};
 use serde_json::Value;
 use spi::{Class, Creation, Error, InstanceSpec, Turns};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
+use types::{InstanceId, tags};
 
 use super::inventory::{Inventory, tags_of};
 use crate::pace::Pace;

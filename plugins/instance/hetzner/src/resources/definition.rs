@@ -1,11 +1,11 @@
 //! What distinguishes one type of resource from the others.
 
 use cloud::Order;
-use model::{Opaque, tags};
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 use spi::json_schema;
 use spi::{ChangeMethod, Error, InstanceSpec};
+use types::{Opaque, tags};
 
 use crate::labels::LABELS;
 use crate::project::Collection;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use cloud::json::{compact, items, non_empty, strings, text};
 use cloud::refused;
 use ipnet::IpNet;
-use model::Opaque;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::properties::read_opaque;
 use spi::{ChangeMethod, Error};
+use types::Opaque;
 
 use super::definition::{Correction, Definition};
 use crate::project::Collection;

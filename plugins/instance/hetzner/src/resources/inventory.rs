@@ -6,11 +6,11 @@ use cloud::json::{items, strings, text, texts};
 use cloud::listing::{Instances, Listing, Schedule};
 use cloud::{Machine, Phase, Request, retryable, unless_missing};
 use kit::tags::has_all;
-use model::tags::Tags;
-use model::{Description, InstanceId};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use spi::{Error, NotMade, Setup, Turns};
+use types::tags::Tags;
+use types::{Description, InstanceId};
 
 use super::definition::Definition;
 use crate::labels::{LABELS, selector};

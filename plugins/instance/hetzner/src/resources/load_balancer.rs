@@ -4,12 +4,12 @@ use std::num::NonZeroU16;
 
 use cloud::json::{compact, items, non_empty, text};
 use cloud::{refused, require};
-use model::Opaque;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
 use spi::properties::read_opaque;
+use types::Opaque;
 
 use super::definition::{Correction, Definition, in_place_if};
 use crate::project::LOAD_BALANCERS;

@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 
 use cloud::{refused, require};
-use model::Opaque;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
 use spi::properties::read_opaque;
+use types::Opaque;
 
 use super::definition::Definition;
 use crate::project::NETWORKS;

@@ -1,12 +1,12 @@
 //! `hetzner/placement-group`: keeps up to ten servers on different hosts.
 
 use cloud::refused;
-use model::Opaque;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::Error;
 use spi::properties::read_opaque;
+use types::Opaque;
 
 use super::definition::Definition;
 use crate::project::Collection;

@@ -1,6 +1,5 @@
 //! `hetzner/ssh-key`: a public key for the root account of new servers.
 
-use model::Opaque;
 use ring::rand::SystemRandom;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use schemars::JsonSchema;
@@ -9,6 +8,7 @@ use serde_json::{Value, json};
 use spi::Error;
 use spi::properties::read_opaque;
 use spi::ssh_keys::PublicKey;
+use types::Opaque;
 
 use super::definition::Definition;
 use crate::project::Collection;

@@ -2,12 +2,12 @@
 
 use cloud::json::compact;
 use cloud::{refused, require};
-use model::Opaque;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use spi::properties::read_opaque;
 use spi::{ChangeMethod, Error};
+use types::Opaque;
 
 use super::definition::{Correction, Definition, in_place_if};
 use crate::project::Collection;

@@ -6,9 +6,9 @@
 
 use cloud::json::{items, text};
 use cloud::{Machine, Order, Progress, Request, segment, unless_missing};
-use model::tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags;
 
 use super::{DIALECT, Servers, holder, is_marked, status_path, tags_in_name, target};
 

@@ -5,9 +5,9 @@
 
 use cloud::json::text;
 use cloud::{Machine, Phase};
-use model::tags::{self, Tags};
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags::{self, Tags};
 
 use super::{Servers, machine, status_of, tags_in_name, target};
 

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use images::Image;
 use kit::state::failed;
-use model::InstanceId;
 use spi::Error;
+use types::InstanceId;
 use virt::connect::Connect;
 use virt::storage_pool::StoragePool;
 use virt::storage_vol::StorageVol;

@@ -1,7 +1,7 @@
 //! The console log of a machine. It is a storage volume, so that it can be read from a remote host too.
 
-use model::InstanceId;
 use spi::{Error, LogChunk};
+use types::InstanceId;
 use virt::connect::Connect;
 use virt::storage_pool::StoragePool;
 use virt::storage_vol::StorageVol;

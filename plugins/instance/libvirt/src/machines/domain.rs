@@ -1,8 +1,8 @@
 //! What is kept with a domain of libvirt, and how one is put together.
 
-use model::tags::Tags;
-use model::{InstanceId, LogicalId};
 use spi::Error;
+use types::tags::Tags;
+use types::{InstanceId, LogicalId};
 use xmltree::{Element, ParserConfig, XMLNode};
 
 /// The namespace of what Docker's InfraKit and this plugin keep with a domain.

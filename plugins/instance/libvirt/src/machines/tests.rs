@@ -3,9 +3,9 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use model::plugin::PluginClass;
 use spi::conformance;
 use tempfile::TempDir;
+use types::plugin::PluginClass;
 
 use super::*;
 use crate::converted;
@@ -74,7 +74,7 @@ fn properties() -> Opaque {
 fn spec(properties: &Opaque, token: &str, logical_id: Option<&str>) -> InstanceSpec {
     InstanceSpec {
         properties: properties.clone(),
-        tags: Tags::from([(model::tags::INTENT.to_owned(), token.to_owned())]),
+        tags: Tags::from([(types::tags::INTENT.to_owned(), token.to_owned())]),
         init: "#!/bin/sh\necho hello\n".to_owned(),
         logical_id: logical_id.map(LogicalId::from),
         attachments: vec![],

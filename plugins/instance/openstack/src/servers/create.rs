@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use cloud::Order;
 use cloud::json::compact;
-use model::tags;
 use serde_json::{Value, json};
 use spi::Error;
+use types::tags;
 
 use crate::lookups::Ids;
 use crate::properties::{self, MAX_USER_DATA, ServerProperties, refused};

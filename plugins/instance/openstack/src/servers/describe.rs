@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use cloud::auth::unavailable;
 use cloud::json::text;
 use cloud::{Machine, Phase, Reply};
-use model::tags;
 use serde::de::{DeserializeOwned, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value, json};
 use spi::{Error, Shortage};
+use types::tags;
 
 use crate::nova::DIALECT;
 use crate::properties;

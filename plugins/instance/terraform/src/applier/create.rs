@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::InstanceId;
 use spi::{Class, Error};
+use types::InstanceId;
 
 use super::{Applier, GIVEN_UP};
 use crate::configuration::addresses;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::InstanceId;
 use spi::{Class, Error};
+use types::InstanceId;
 
 use super::plan::Unplanned;
 use super::{Applier, GIVEN_UP, SUCCEEDED};

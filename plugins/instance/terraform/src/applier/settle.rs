@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::InstanceId;
 use spi::{Class, Error};
+use types::InstanceId;
 
 use super::{Applier, GIVEN_UP};
 use crate::configuration::{Resources, addresses};

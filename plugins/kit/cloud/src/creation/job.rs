@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{InstanceId, RunStatus};
 use spi::{Class, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
+use types::{InstanceId, RunStatus};
 
 use crate::deadline::with_timeout;
 use crate::errors::retryable;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kit::memo::Memo;
 use kit::operations::Operations;
-use model::InstanceId;
 use spi::Error;
+use types::InstanceId;
 
 /// The deletions of a plugin, by instance ID.
 pub(crate) struct Deletions {

@@ -1,10 +1,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::plugin::PluginClass;
-use model::tags::{self, Tags};
-use model::{Description, InstanceId, Millis, Opaque};
 use tokio::time::Instant;
+use types::plugin::PluginClass;
+use types::tags::{self, Tags};
+use types::{Description, InstanceId, Millis, Opaque};
 
 use crate::conformance::{self, Outcome, Report};
 use crate::{Call, Directory, Error, InstanceSpec, Instances, Plugin};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::{Allocation, Description, Opaque};
 use serde_json::value::to_raw_value;
+use types::{Allocation, Description, Opaque};
 
 use super::messages::{
     AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials,

@@ -1,7 +1,7 @@
 //! The parameters and results of the flavor's methods.
 
-use model::Health;
 use serde::{Deserialize, Serialize};
+use types::Health;
 
 use super::Source;
 use crate::allocation::AllocationMethod;

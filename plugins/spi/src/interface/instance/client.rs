@@ -1,9 +1,9 @@
 //! Calls an instance plugin in another process.
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Description, InstanceId, Opaque};
 use serde_json::value::RawValue;
+use types::tags::Tags;
+use types::{Description, InstanceId, Opaque};
 
 use super::creation::{Creation, CreationReply, PollCreation};
 use super::logs::{LogChunk, LogsRequest};

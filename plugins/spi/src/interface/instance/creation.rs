@@ -1,7 +1,7 @@
 //! The extension `Creation/0.1.0`: a creation that stays open until the provider reports its end.
 
-use model::InstanceId;
 use serde::{Deserialize, Serialize};
+use types::InstanceId;
 
 use crate::error::{Class, Error};
 use crate::json::Any;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use model::tags::Tags;
-use model::{Description, LogicalId, Opaque};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use types::tags::Tags;
+use types::{Description, LogicalId, Opaque};
 
 use super::state;
 use crate::json::{Any, any};

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use model::observed::{Compressed, Item, Items};
-use model::tags::Tags;
-use model::{InstanceId, PluginName};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
+use types::description::{Compressed, Item, Items};
+use types::tags::Tags;
+use types::{InstanceId, PluginName};
 
 use super::listing;
 use super::messages::{Changed, DescribeChanges, DescribeInstances, ReadDescriptions};

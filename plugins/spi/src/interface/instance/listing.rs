@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use model::tags::Tags;
-use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use types::tags::Tags;
+use types::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 
 use super::state;
 use crate::bounds;

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use model::Description;
-use model::ids::OF_CHOICE;
 use serde_json::{Map, Value};
+use types::Description;
+use types::ids::OF_CHOICE;
 
 /// More addresses of one instance are ignored.
 const MAX_ADDRESSES: usize = 16;
@@ -162,7 +162,7 @@ fn collect<'a>(value: &'a Value, keys: &[&str], found: &mut Vec<(usize, &'a str)
 
 #[cfg(test)]
 mod tests {
-    use model::Opaque;
+    use types::Opaque;
 
     use super::*;
 

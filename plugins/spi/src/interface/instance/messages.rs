@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::InstanceId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use types::InstanceId;
 
 use super::described::Shown;
 use crate::error::Error;

@@ -1,8 +1,8 @@
 //! The state of an instance: as plugins of this project report it, and in the words of providers.
 
-use model::{Description, InstanceState, RunStatus, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use types::{Description, InstanceState, RunStatus, Timestamp};
 
 use crate::bounds;
 use crate::json::{self, Any, Tried};
@@ -300,7 +300,7 @@ mod tests {
                 let description = Description {
                     id: "i".into(),
                     logical_id: None,
-                    tags: model::tags::Tags::new(),
+                    tags: types::tags::Tags::new(),
                     properties: None,
                     state: Some(state),
                 };

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::tags::Tags;
-use model::{Description, PluginName};
 use serde::{Deserialize, Serialize};
+use types::tags::Tags;
+use types::{Description, PluginName};
 
 /// The tag that carries a [`Placement`] in a request. The plugin removes it: it is not a tag of the instance.
 const TAG: &str = "infrakit.placement";

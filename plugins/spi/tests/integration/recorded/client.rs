@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::{Allocation, Health, InstanceId, Opaque};
 use serde_json::{Value, json};
 use spi::{
     Call, Client, Directory, Error, Flavors, Generation, HealthCheck, Index, Instances, LoadBalancer,
@@ -12,6 +11,7 @@ use spi::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
+use types::{Allocation, Health, InstanceId, Opaque};
 
 use super::transcript::Which::{Lines, Methods};
 use super::transcript::{Exception, exchanges, has, same, tested};
@@ -272,7 +272,7 @@ async fn recorded_handshakes_are_understood() {
             assert!(hello.interfaces[interface].iter().map(String::as_str).eq(names), "{exchange}");
         }
         assert_eq!(hello.generation, Generation::Hello);
-        assert_eq!(hello.class(), model::plugin::PluginClass::C, "one that says nothing knows no tokens");
+        assert_eq!(hello.class(), types::plugin::PluginClass::C, "one that says nothing knows no tokens");
     }
 }
 

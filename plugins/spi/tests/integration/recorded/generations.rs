@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use model::plugin::PluginClass;
 use serde_json::{Value, json};
 use spi::{Class, Client, Directory, Follower, Generation, interface};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
+use types::plugin::PluginClass;
 
 use super::client::{answering, call, read_request};
 use super::plugin::plugin;

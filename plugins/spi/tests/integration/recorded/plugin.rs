@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Allocation, Description, GroupId, Health, InstanceId, Opaque};
 use serde_json::{Value, json};
 use spi::{
     Call, Class, Error, Events, Flavors, Groups, HealthCheck, Index, InstanceSpec, Instances, Leadership,
     LoadBalancer, Members, Metadata, Plugin, Route, Updatable, Verdict, description_to_json,
     descriptions_from_json, instance_spec_from_json, instance_spec_to_json,
 };
+use types::tags::Tags;
+use types::{Allocation, Description, GroupId, Health, InstanceId, Opaque};
 
 use super::transcript::Exchange;
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use model::{GroupId, Opaque};
 use serde_json::{Value, json};
 use spi::{Class, Client, Directory, Error, Groups, Instances, description_to_json, interface};
+use types::{GroupId, Opaque};
 
 use super::transcript::{Exchange, FILES, exchanges, has};
 use super::{client, generations, plugin, server};

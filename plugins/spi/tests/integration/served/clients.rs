@@ -1,9 +1,9 @@
 //! The clients of what a manager serves, against the server of it.
 
 use futures_util::StreamExt;
-use model::{GroupId, Opaque};
 use serde_json::{Value, json};
 use spi::{Class, Event, Events, Groups, interface};
+use types::{GroupId, Opaque};
 
 use super::lab::Lab;
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::Opaque;
 use serde_json::{Value, json};
 use spi::{Event, Events, Groups, Plugin};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
+use types::Opaque;
 
 use super::lab::{Lab, Place, Shelf, Stream, answer, mux, request};
 

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use model::tags::Tags;
-use model::{Description, GroupId, InstanceId, Opaque};
 use serde_json::{Value, json};
 use spi::mux::Mux;
 use spi::{Call, Error, Groups, InstanceSpec, Instances, Leadership, Members, Metadata, Updatable};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::task::JoinSet;
+use types::tags::Tags;
+use types::{Description, GroupId, InstanceId, Opaque};
 
 /// Groups whose members are numbers, and one tree of values.
 #[derive(Default)]
