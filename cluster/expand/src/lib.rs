@@ -13,11 +13,16 @@
 
 mod documents;
 mod error;
+mod flavor;
 mod input;
+mod patch;
 mod plain_text;
 pub mod plugin;
 pub mod release;
 pub mod resolved;
+#[cfg(test)]
+mod tests;
+mod warnings;
 
 pub use documents::Expansion;
 pub use error::Error;

@@ -1,17 +1,17 @@
-//! The fields of a cluster's file that are only text, although they end up in plugins' properties and in scripts.
+//! Checks the fields of a cluster that must be plain text, because they are copied into plugins' properties and into scripts.
 
 use model::text::{Piece, Text};
 
 use crate::error::Error;
 use crate::input::Input;
 
-/// The managers would replace it. A label would publish a secret, or give a worker the token of a manager.
+/// The managers replace placeholders. In a label, that would publish a secret, or give a worker the join token of a manager.
 fn placeholder_in(text: &str) -> Option<String> {
-    Text::parse(text).0.iter().find(|it| matches!(it, Piece::Placeholder(_))).map(ToString::to_string)
+    Text::parse(text).0.iter().find(|piece| matches!(piece, Piece::Placeholder(_))).map(ToString::to_string)
 }
 
 fn is_image_name(text: &str) -> bool {
-    !text.starts_with('-') && text.chars().all(|it| it.is_ascii_alphanumeric() || "_./:@-".contains(it))
+    !text.starts_with('-') && text.chars().all(|c| c.is_ascii_alphanumeric() || "_./:@-".contains(c))
 }
 
 impl Input<'_> {
@@ -25,8 +25,8 @@ impl Input<'_> {
             texts.extend(pool.image.as_deref().map(|it| ("Image", it)));
             texts.push(("GPUs", gpus.as_str()));
             for (field, text) in texts {
-                if let Some(found) = placeholder_in(text) {
-                    return Err(Error::Placeholder { field: pool.path(field), placeholder: found });
+                if let Some(placeholder) = placeholder_in(text) {
+                    return Err(Error::Placeholder { field: pool.path(field), placeholder });
                 }
             }
         }

@@ -27,24 +27,27 @@ impl Input<'_> {
         options
     }
 
-    /// The environment variables that the managers need.
+    /// The environment variables that the managers need: those that were set at the creation, and `Provider.Environment`.
     pub fn variable_names(&self) -> impl Iterator<Item = &str> {
-        let own = self.cluster.resolved.get(VARIABLES).into_iter().flat_map(|it| it.split_whitespace());
-        own.chain(self.cluster.provider.environment.iter().map(String::as_str))
+        let at_creation = self.cluster.resolved.get(VARIABLES).map_or("", String::as_str);
+        let declared = self.cluster.provider.environment.iter().map(String::as_str);
+        at_creation.split_whitespace().chain(declared)
     }
 
     /// The value of `BootService.Manager`.
     pub(crate) fn manager_setup(&self) -> Value {
-        let files = || self.plugin.files.keys().chain(self.cluster.provider.files.keys());
-        let reference = |kind, name: &str| (name.to_owned(), format!("secret://{}", secret_name(kind, name)));
+        let files = Vec::from_iter(self.plugin.files.keys().chain(self.cluster.provider.files.keys()));
         let mut options = self.common_options();
-        options.extend(files().map(|key| (key.clone(), format!("{FILES_DIR}/{key}"))));
+        options.extend(files.iter().map(|&key| (key.clone(), format!("{FILES_DIR}/{key}"))));
         options.extend(self.plugin.manager_options.clone());
         options.retain(|_, value| !value.is_empty());
+        let qualified = options.into_iter().map(|(key, value)| (format!("{}.{key}", self.kind()), value));
+        let secret_entry =
+            |kind, name: &str| (name.to_owned(), format!("secret://{}", secret_name(kind, name)));
         json!({
-            "Options": Texts::from_iter(options.into_iter().map(|(key, it)| (format!("{}.{key}", self.kind()), it))),
-            "Environment": Texts::from_iter(self.variable_names().map(|it| reference("variable", it))),
-            "Files": Texts::from_iter(files().map(|it| reference("file", it))),
+            "Options": Texts::from_iter(qualified),
+            "Environment": Texts::from_iter(self.variable_names().map(|name| secret_entry("variable", name))),
+            "Files": Texts::from_iter(files.iter().map(|name| secret_entry("file", name))),
         })
     }
 }

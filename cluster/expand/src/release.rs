@@ -12,19 +12,26 @@ pub const RUNC: &str = "Kubernetes.Runc.";
 /// The start of a key in `Resolved`, followed by a key of `Install.Checksums`.
 pub const CHECKSUM: &str = "Kubernetes.Checksum.";
 
-/// Keys match in any case.
-fn get<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
-    map.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+/// A field of a flavor's properties, in any letter case.
+fn field_of<'a>(properties: &'a Value, name: &str) -> Option<&'a Value> {
+    properties.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
-/// A field of the flavor's `Install`, as the file overrides it for a pool.
+/// A field of the flavor's `Install`, if the file sets it for this pool or for the whole cluster.
 pub fn written_install<'a>(cluster: &'a Cluster, pool: &'a NodePool, field: &str) -> Option<&'a Value> {
-    [&pool.flavor, &cluster.flavor].into_iter().find_map(|it| get(get(it, "Install")?, field))
+    [&pool.flavor, &cluster.flavor]
+        .into_iter()
+        .find_map(|flavor| field_of(field_of(flavor, "Install")?, field))
 }
 
-/// Records the version of a cluster from InfraKit 0.5.0 when it first changes. That version keeps the distribution's containerd.
+/// Records the old `Kubernetes.Version` when it changes.
+///
+/// InfraKit 0.5.0 recorded no release, and its machines use the distribution's containerd. With this entry, a return to the old version
+/// gives those machines again.
 pub fn note_change(old: &Cluster, new: &mut Cluster) {
-    if let Some(version) = old.kubernetes_version().filter(|it| Some(*it) != new.kubernetes_version()) {
+    if let Some(version) = old.kubernetes_version()
+        && Some(version) != new.kubernetes_version()
+    {
         new.resolved.entry(format!("{}{version}", Cluster::RELEASE)).or_insert_with(|| version.to_owned());
     }
 }
@@ -36,23 +43,23 @@ pub fn release_of(cluster: &Cluster) -> Option<&str> {
 }
 
 impl Input<'_> {
-    /// The flavor's `Install` for a pool, or null. It leaves out what the file has chosen itself. A pool that overrides `Version` keeps
-    /// the pins of that release, so that a new version of the cluster does not replace its machines.
+    /// The flavor's `Install` for a pool, or null. It leaves out the fields that the file sets.
+    ///
+    /// A pool that overrides `Version` keeps the pins of that release, so that a new version of the cluster does not replace its machines.
     pub(crate) fn pinned_install(&self, pool: &NodePool) -> Value {
         let resolved = &self.cluster.resolved;
-        let own = get(&pool.flavor, "Version").and_then(Value::as_str).map(|it| it.trim_start_matches('v'));
-        let has_pins = |it: &&str| resolved.contains_key(&format!("{}{it}", Cluster::CONTAINERD));
-        let Some(release) = own.or(self.cluster.pinned_release()).filter(has_pins) else {
-            return Value::Null;
-        };
-        let is_open = |field: &str| written_install(self.cluster, pool, field).is_none();
-        let pinned = |start: &str| resolved.get(&format!("{start}{release}"));
-        let runtime = json!({"Containerd": pinned(Cluster::CONTAINERD), "Runc": pinned(RUNC)});
-        let sums = resolved.iter().filter_map(|(key, sum)| Some((key.strip_prefix(CHECKSUM)?, sum)));
-        let sums = BTreeMap::from_iter(sums.filter(|(key, _)| key.split('/').next() == Some(release)));
+        let pool_version = field_of(&pool.flavor, "Version").and_then(Value::as_str);
+        let pool_release = pool_version.map(|version| version.trim_start_matches('v'));
+        let Some(release) = pool_release.or(self.cluster.pinned_release()) else { return Value::Null };
+        let pinned = |prefix: &str| resolved.get(&format!("{prefix}{release}"));
+        let Some(containerd) = pinned(Cluster::CONTAINERD) else { return Value::Null };
+        let runtime = json!({"Containerd": containerd, "Runc": pinned(RUNC)});
+        let all = resolved.iter().filter_map(|(key, checksum)| Some((key.strip_prefix(CHECKSUM)?, checksum)));
+        let checksums = BTreeMap::from_iter(all.filter(|(key, _)| key.split('/').next() == Some(release)));
+        let is_unset = |field: &str| written_install(self.cluster, pool, field).is_none();
         json!({
-            "Runtime": is_open("ContainerdVersion").then_some(runtime),
-            "Checksums": (is_open("Checksums") && !sums.is_empty()).then_some(sums),
+            "Runtime": is_unset("ContainerdVersion").then_some(runtime),
+            "Checksums": (is_unset("Checksums") && !checksums.is_empty()).then_some(checksums),
         })
     }
 }

@@ -150,33 +150,6 @@ async fn only_a_hardened_cluster_gets_a_firewall_and_its_sources_are_in_no_templ
 }
 
 #[tokio::test]
-async fn the_control_plane_of_a_new_cluster_runs_pods_only_without_any_pool() {
-    for (workers, runs_pods) in [
-        ("{a: {Size: 2, Taints: []}}", false),
-        ("{a: {Max: 10}}", false),
-        ("{a: {Size: 0}}", false),
-        ("{}", true),
-    ] {
-        let draft = expand(&FILE.replace("\n    general: {Size: 2}", &format!(" {workers}"))).await.unwrap();
-        let flavor = draft.specs[0].template.flavor.properties.as_json();
-        assert_eq!(flavor.contains("\"Taints\""), runs_pods, "{workers}");
-    }
-}
-
-#[tokio::test]
-async fn only_a_hardened_cluster_with_the_built_in_cni_enforces_network_policies() {
-    for (text, expected) in [
-        (FILE.to_owned(), true),
-        (FILE.replace("1.34.3", "1.34.3, CNI: none"), false),
-        (format!("{FILE}options: {{Resolved: {{Layout: '1'}}}}"), false),
-    ] {
-        let draft = expand(&text).await.unwrap();
-        let flavor = draft.specs[0].template.flavor.properties.as_json();
-        assert_eq!(flavor.contains("network-policies"), expected, "{text}");
-    }
-}
-
-#[tokio::test]
 async fn the_choice_of_backups_changes_no_template() {
     let default = expand(FILE).await.unwrap();
     for backups in ["none", "{Keep: 2}", "{To: s3://bucket}"] {
@@ -197,14 +170,6 @@ async fn both_flavors_accept_what_a_pool_expands_to() {
             assert_eq!([found.errors, found.warnings, found.unchecked].concat(), [""; 0]);
             assert!(spec.template.instance.properties.as_json().contains(size));
         }
-    }
-}
-
-#[tokio::test]
-async fn stopped_machines_are_started_only_if_the_plugin_can() {
-    for (resolved, expected) in [("", true), ("CannotStartMachines: true", false)] {
-        let draft = expand(&format!("{FILE}options: {{Resolved: {{{resolved}}}}}")).await.unwrap();
-        assert!(draft.specs.iter().all(|it| api::spec(it, model::Revision(0)).start_stopped == expected));
     }
 }
 
@@ -322,22 +287,4 @@ fn a_shortage_of_hosts_is_not_blamed_on_a_machine_type() {
     );
     let remedy = file.remedy_for_shortage(&file.cluster.control_plane, &super::offers::Offers(Vec::new()));
     assert!(remedy.contains("Provider.Hosts"), "{remedy}");
-}
-
-#[test]
-fn a_field_that_is_only_text_takes_no_placeholder_and_no_syntax() {
-    let with_labels = |labels: &str| FILE.replace("{Size: 2}", &format!("{{Size: 2, Labels: {labels}}}"));
-    for (text, expected) in [
-        (with_labels("{a: 'x infrakit://join-token'}"), "Labels: `infrakit://join-token` is not allowed"),
-        (
-            with_labels("{'secret://cluster.variable.TOKEN': a}"),
-            "Labels: `secret://cluster.variable.TOKEN` is not",
-        ),
-        (format!("{FILE}  TestImage: 'a\", b: \"c'\n"), "TestImage: this is not the name of an image"),
-        (format!("{FILE}  TestImage: --privileged\n"), "TestImage: this is not the name of an image"),
-    ] {
-        let error = read_file(&text).check_policies().unwrap_err().what;
-        assert!(error.contains(expected), "{error}");
-    }
-    assert!(read_file(&with_labels("{docs: 'https://example.test/$(a)'}")).check_policies().is_ok());
 }
