@@ -57,6 +57,16 @@ impl FromStr for Role {
     }
 }
 
+/// Who caused a change: a user, or the manager itself.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Actor(pub String);
+
+impl fmt::Display for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// The certificate authority of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authority {

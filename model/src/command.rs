@@ -18,6 +18,8 @@ use crate::terraform::{StateName, Step};
 use crate::time::{Millis, Timestamp};
 use crate::{ObjectKey, Spec};
 
+pub use crate::access::Actor;
+
 /// One entry of the log. The proposer reads the clock, so that no replica has to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
@@ -27,10 +29,6 @@ pub struct Command {
     pub at: Timestamp,
     pub change: Change,
 }
-
-/// Who caused a change: a user, or the manager itself.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Actor(pub String);
 
 /// What a command changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -596,10 +594,4 @@ pub struct Program {
     pub version: String,
     /// The highest feature level that it supports; 0 for programs that do not report one.
     pub level: u32,
-}
-
-impl fmt::Display for Actor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
 }

@@ -15,6 +15,7 @@ pub mod event;
 mod group;
 mod managers;
 pub mod objects;
+mod planner;
 pub mod state;
 pub mod terraform;
 
@@ -23,21 +24,20 @@ pub use access::{redaction, secret};
 pub use answer::{Answer, Refusal};
 pub use command::{Actor, Change, Command};
 pub use group::intent::{Intent, Outcome, Task};
-pub use group::observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};
-pub use group::plan::{Plan, Wait, plan};
 pub use group::rollout::Phase;
 pub use group::spec::{Allocation, GroupSpec, Spec, Template, Updating};
-pub use group::{
-    bounds, forecast, intent, next, observed, plan, remediation, report, rollout, spec, status, took, volumes,
-};
+pub use group::{intent, remediation, report, rollout, spec, took, volumes};
 pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,
     ObjectKey, PluginName, RequestId, Revision, Slot, Term,
 };
 pub use managers::{membership, quorum, retirement};
 pub use part::{Opaque, Part};
+pub use planner::observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};
+pub use planner::plan::{Plan, Wait, plan};
+pub use planner::{forecast, next, observed, plan, status};
 pub use problem::{Problem, Problems};
-pub use state::{GroupState, State};
+pub use state::{GroupState, State, bounds};
 pub use time::{Millis, Timestamp};
 pub use types::{
     failpoints, ids, joining, limits, lineage, part, plugin, problem, tags, text, time, versions,

@@ -7,6 +7,7 @@ mod access;
 mod admission;
 mod answers;
 mod boots;
+pub mod bounds;
 mod breaker;
 mod clusters;
 mod context;

@@ -6,9 +6,11 @@
 mod codec;
 mod error;
 mod identity;
+mod last_index;
 mod machine;
 mod membership;
 mod network;
+mod peer_service;
 mod profile;
 mod published;
 mod replica;
@@ -17,6 +19,7 @@ mod runtime;
 mod safety;
 mod storage;
 mod types;
+mod wire;
 
 /// The generated messages, for the wire and the disk.
 #[allow(clippy::all, unreachable_pub)]
@@ -30,7 +33,6 @@ pub use membership::MemberStatus;
 pub use network::joining::{Application, JoinError, JoinHandler, Joined, PeerIdentity};
 pub use network::line::{Broken, Dial, Line, line};
 pub use network::peers::join;
-pub use network::wire::SERVICE;
 pub use profile::Profile;
 pub use proto::peers_server::PeersServer;
 pub use published::Published;
@@ -42,3 +44,4 @@ pub use storage::log_store::Sync;
 pub use storage::recovery::Holding;
 pub use storage::seal::Key;
 pub use storage::store::MemoryDisk;
+pub use wire::SERVICE;

@@ -18,26 +18,18 @@ use tokio::sync::{broadcast, watch};
 use crate::codec;
 use crate::published::Published;
 use crate::safety::divergence::Digests;
-use crate::storage::snapshot;
+use crate::storage::snapshot::{self, EVENTS_STORED, stored};
 use crate::storage::store::{Blocking, Db};
 use crate::types::{Encoded, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// How many events are retained: some history for hundreds of groups.
 const EVENTS_KEPT: usize = 4096;
 
-/// How many of them are stored with a snapshot, and outlive a restart from it.
-const EVENTS_STORED: usize = 1000;
-
 /// Logins displace only each other beyond this number, so that they cannot flush the other events.
 const MAX_LOGIN_EVENTS: usize = 300;
 
 /// The size of the largest entry that is applied on the replica's own thread.
 const MAX_INLINE_ENTRY: usize = 64 << 10;
-
-/// The latest of these, as they are stored.
-pub(crate) fn stored<E: std::ops::Deref<Target = Event>>(events: &[E]) -> impl Iterator<Item = &Event> {
-    events[events.len().saturating_sub(EVENTS_STORED)..].iter().map(|event| &**event)
-}
 
 /// A running openraft with this machine.
 pub(crate) type Raft = openraft::Raft<Types, Machine>;

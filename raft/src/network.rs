@@ -5,6 +5,4 @@ pub(crate) mod clocks;
 pub(crate) mod detector;
 pub(crate) mod joining;
 pub(crate) mod line;
-pub(crate) mod peer_service;
 pub(crate) mod peers;
-pub(crate) mod wire;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use crate::identity::Identity;
-use crate::network::wire::ENTRIES_AT_ONCE;
+use crate::wire::ENTRIES_AT_ONCE;
 
 /// The election timing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

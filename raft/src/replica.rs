@@ -28,13 +28,13 @@ use crate::error::Error;
 use crate::machine::{History, Machine, Raft, Readers};
 use crate::network::line::Dial;
 use crate::network::peers::{self, Heard, Peers};
-use crate::network::wire::LARGEST_ENTRY;
 use crate::safety::agreed::Agreed;
 use crate::safety::divergence::{self, Digests, Verdict};
 use crate::storage::disk::Disk;
 use crate::storage::log_store::{LogStore, Sync, SyncTimer};
 use crate::storage::store::Blocking;
 use crate::types::Types;
+use crate::wire::LARGEST_ENTRY;
 use crate::{Identity, Profile, Published, codec};
 
 /// How long a read waits for an acknowledgement that openraft believed to have.

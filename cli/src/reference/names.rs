@@ -48,7 +48,7 @@ error. Errors of the command line itself, such as wrong usage, have no code. Cod
 
 pub(super) fn waits() -> String {
     let (waiting, status) =
-        (Items::of("model/src/group/plan/waiting.rs"), Items::of("model/src/group/status.rs"));
+        (Items::of("model/src/planner/plan/waiting.rs"), Items::of("model/src/planner/status.rs"));
     let mut reasons = waiting.coded("Wait");
     reasons.extend(Items::of("model/src/group/remediation.rs").coded("Breaker"));
     reasons.extend(Items::of("model/src/group/rollout.rs").coded("Cause"));
@@ -75,7 +75,7 @@ A condition's reason is a wait reason or one of these:
         table(["reason", "meaning"], reasons),
         table(["state", "meaning"], status.coded("GroupProgress")),
         table(["condition", "meaning"], status.coded("ConditionType")),
-        table(["reason", "meaning"], [status.coded("Reason"), Items::of("model/src/group/plan/anomaly.rs").coded("Anomaly")].concat())
+        table(["reason", "meaning"], [status.coded("Reason"), Items::of("model/src/planner/plan/anomaly.rs").coded("Anomaly")].concat())
     )
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::command::Actor;
+use crate::access::Actor;
 use crate::ids::{Generation, Revision, Slot};
 use crate::time::Timestamp;
 

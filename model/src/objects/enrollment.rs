@@ -5,9 +5,9 @@ use serde_json::Value;
 use super::field::Field;
 use super::source::GroupSource;
 use super::spec::{Kind, Relations};
-use crate::group::observed::Description;
 use crate::ids::PluginName;
 use crate::part::Opaque;
+use crate::planner::observed::Description;
 use crate::tags::Tags;
 
 pub(super) const KIND: Kind = Kind {

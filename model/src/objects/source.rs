@@ -2,8 +2,8 @@
 
 use super::field::Field;
 use super::owned;
-use crate::group::observed::Item;
 use crate::ids::{GroupId, ObjectKey, ObjectKind, PluginName};
+use crate::planner::observed::Item;
 use crate::tags::Tags;
 
 /// A group or a pool, written as `NAME`, `group/NAME` or `pool/NAME`.

@@ -19,12 +19,12 @@
 
 use std::sync::Arc;
 
+use super::bounds::Bounds;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle, TemplateRecord};
 use super::slot::{Incarnation, Member, Occupied};
 use crate::answer::Denial;
 use crate::failpoints::{Protection, is_left_out};
-use crate::group::bounds::Bounds;
 use crate::group::intent::{Intent, Placement, Reason, Task};
 use crate::group::remediation::Asked;
 use crate::group::report::{Claim, Creation};

@@ -1,8 +1,8 @@
 //! Suspends healing while so many members are unhealthy that they probably share a cause.
 
+use super::bounds::Bounds;
 use super::group::GroupState;
 use crate::failpoints::{Protection, is_left_out};
-use crate::group::bounds::Bounds;
 use crate::group::remediation::Breaker;
 use crate::ids::InstanceRef;
 

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::State;
+use super::bounds::Bounds;
 use super::group::{GroupState, Lifecycle};
 use super::object_state::ObjectState;
 use super::slot::Occupied;
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::failpoints::{Protection, is_left_out};
-use crate::group::bounds::Bounds;
 use crate::group::remediation::Asked;
 use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, InstanceRef, ObjectKey, PluginName};

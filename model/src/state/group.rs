@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::bounds::Bounds;
 use super::context::Context;
 use super::destroyed::Destroyed;
 use crate::command::Actor;
 use crate::failpoints::{Protection, is_left_out};
-use crate::group::bounds::Bounds;
 use crate::group::intent::{Intent, Task};
 use crate::group::remediation::Care;
 use crate::group::rollout::{Cause, Phase, Rollout};

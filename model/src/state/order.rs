@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::State;
+use super::bounds::Bounds;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle, TemplateRecord};
 use super::slot::{Occupied, Verdict};
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::{MemberOrder, Order, Verb};
 use crate::event::{Kind, Sentence};
-use crate::group::bounds::Bounds;
 use crate::group::intent::Reason;
 use crate::group::remediation::{Asked, Breaker, Mark};
 use crate::group::spec::{Allocation, GroupSpec};

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::State;
+use super::bounds::Bounds;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
 use super::slot::{Incarnation, Member, Occupied, Verdict};
@@ -14,7 +15,6 @@ use crate::answer::{Admission, Answer, Denial};
 use crate::command::Verb;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
-use crate::group::bounds::Bounds;
 use crate::group::intent::{Intent, Outcome, Task};
 use crate::group::remediation::Asked;
 use crate::group::report::{Adoption, Fact, Report};

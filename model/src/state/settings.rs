@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::State;
+use super::bounds::Bounds;
 use super::context::Context;
 use super::groups::Sums;
 use super::records::Variable;
 use crate::answer::{Answer, Refusal};
 use crate::command::{VariableChange, VariablesVersion};
 use crate::event::Kind;
-use crate::group::bounds::Bounds;
 use crate::ids::{GroupId, LogIndex, PluginName};
 use crate::limits::{LEAST_SHARE, MANY, MOST_OPEN_IN_CLUSTER};
 use crate::plugin::{Guarantees, PluginClass};

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::State;
+use super::bounds::Bounds;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
 use crate::answer::{Answer, Refusal};
 use crate::command::{Stray, StrayFate, Strays};
 use crate::event::Kind;
-use crate::group::bounds::Bounds;
 use crate::group::report::Adoption;
 use crate::ids::InstanceRef;
 use crate::limits::{GIVEN_UP_FOR, MOST_GIVEN_UP};

@@ -16,7 +16,7 @@ use model::{
 };
 
 use super::*;
-use crate::network::wire::LARGEST_ENTRY;
+use crate::wire::LARGEST_ENTRY;
 
 mod level_2;
 mod level_3;

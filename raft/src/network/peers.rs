@@ -34,7 +34,6 @@ use crate::network::addresses::Addresses;
 use crate::network::clocks::{Clocks, wall};
 use crate::network::detector::Detector;
 use crate::network::joining::{Application, Joined};
-use crate::network::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::profile::Profile;
 use crate::proto::peers_client::PeersClient;
 use crate::published::Published;
@@ -48,6 +47,7 @@ use crate::storage::snapshot;
 use crate::storage::snapshot::difference;
 use crate::storage::store::Blocking;
 use crate::types::{Snapshot, Types, Vote};
+use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::{Dial, Line, proto as pb};
 use pace::{Progress, hold_back, spaced};
 

@@ -16,9 +16,9 @@ use model::failpoints::{Protection, is_left_out};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use crate::last_index::LastIndex;
 use crate::proto as pb;
 use crate::safety::reason::Reason;
-use crate::storage::log_store::LastIndex;
 
 /// The last such entry of each member.
 #[derive(Clone)]

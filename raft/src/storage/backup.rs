@@ -17,10 +17,10 @@ use model::{ClusterId, LogId, LogIndex, State, Term, Timestamp};
 use prost::Message;
 
 use crate::identity::Identity;
-use crate::machine::stored;
-use crate::network::wire::PROGRAM;
 use crate::published::Published;
 use crate::storage::seal::Key;
+use crate::storage::snapshot::stored;
+use crate::wire::PROGRAM;
 use crate::{codec, proto as pb};
 
 const MAGIC: &[u8] = b"INFRAKIT BACKUP\n";

@@ -6,7 +6,6 @@ mod tail;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, ControlFlow, RangeBounds};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -18,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use tokio::sync::oneshot;
 
+use crate::last_index::LastIndex;
 use crate::storage::meta::{COMMITTED, PURGED, VOTE};
 use crate::storage::store::{Batch, Db, LOG, META};
 use crate::types::{Entry, LogId, Types, Vote};
@@ -56,20 +56,6 @@ pub(crate) struct LogStore {
     sync_timer: SyncTimer,
     last: LastIndex,
     synced: LastIndex,
-}
-
-/// The index of the last entry of a log, or of the last that was removed from it behind a snapshot.
-#[derive(Clone, Default)]
-pub(crate) struct LastIndex(Arc<AtomicU64>);
-
-impl LastIndex {
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn set(&self, index: u64) {
-        self.0.store(index, Ordering::SeqCst);
-    }
 }
 
 /// How far is committed, when that is not written yet: the next write of anything takes it along.

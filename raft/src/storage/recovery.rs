@@ -17,12 +17,11 @@ use prost::Message;
 
 use crate::codec::{self, Corrupt};
 use crate::identity::Identity;
-use crate::machine::stored;
 use crate::proto as pb;
 use crate::safety::divergence;
 use crate::storage::disk::{CREDENTIALS, Disk, IDENTITY};
 use crate::storage::meta::{self, COMMITTED, PURGED, VOTE};
-use crate::storage::snapshot;
+use crate::storage::snapshot::{self, stored};
 use crate::storage::store::{Batch, LOG, META, SNAPSHOT};
 use crate::types::{self, Membership, Snapshot, SnapshotMeta, StoredMembership, Vote};
 

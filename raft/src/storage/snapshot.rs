@@ -5,6 +5,7 @@ pub(crate) mod difference;
 use std::io;
 
 use bytes::Bytes;
+use model::event::Event;
 use prost::Message;
 
 use crate::codec::{self, Corrupt};
@@ -14,6 +15,14 @@ use crate::storage::store::{Db, SNAPSHOT};
 use crate::types::{Snapshot, SnapshotMeta};
 
 pub(crate) const CURRENT: &[u8] = b"current";
+
+/// How many of them are stored with a snapshot, and outlive a restart from it.
+pub(crate) const EVENTS_STORED: usize = 1000;
+
+/// The latest of these, as they are stored.
+pub(crate) fn stored<E: std::ops::Deref<Target = Event>>(events: &[E]) -> impl Iterator<Item = &Event> {
+    events[events.len().saturating_sub(EVENTS_STORED)..].iter().map(|event| &**event)
+}
 
 /// Stores a snapshot in place of the one before, durably. Blocks.
 pub(crate) fn store(db: &Db, snapshot: &Snapshot) -> io::Result<()> {

@@ -368,7 +368,7 @@ fn path_of(attribute: &Attribute) -> Option<String> {
 }
 
 /// Every circle of a crate. Its library and each of its programs are trees of their own.
-fn circles_in(folder: &Path) -> Vec<String> {
+fn circles_in(folder: &Path, arrows: fn(&Tree) -> Arrows) -> Vec<String> {
     let src = folder.join("src");
     let programs = fs::read_dir(src.join("bin")).into_iter().flatten().map(|it| it.expect("an entry").path());
     let mut roots: Vec<PathBuf> =
@@ -377,11 +377,11 @@ fn circles_in(folder: &Path) -> Vec<String> {
     roots.retain(|it| it.extension().is_some_and(|it| it == "rs") && it.exists());
     roots.sort();
     assert!(!roots.is_empty(), "{} has no root file", src.display());
-    roots.iter().map(|it| Tree::of(&src, it)).flat_map(|it| it.circles(it.arrows())).collect()
+    roots.iter().map(|it| Tree::of(&src, it)).flat_map(|it| it.circles(arrows(&it))).collect()
 }
 
-#[test]
-fn the_modules_of_no_crate_import_each_other_in_a_circle() {
+/// The cycles in the workspace's crates, between whatever `arrows` connects.
+fn circles_in_workspace(arrows: fn(&Tree) -> Arrows) -> Vec<String> {
     let metadata = cargo_metadata::MetadataCommand::new()
         .manifest_path(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml"))
         .no_deps()
@@ -390,19 +390,23 @@ fn the_modules_of_no_crate_import_each_other_in_a_circle() {
     let mut circles = Vec::new();
     for package in metadata.workspace_packages() {
         let folder = package.manifest_path.parent().expect("its folder");
-        circles.extend(circles_in(folder.as_std_path()).iter().map(|it| format!("{}: {it}", package.name)));
+        circles.extend(
+            circles_in(folder.as_std_path(), arrows).iter().map(|it| format!("{}: {it}", package.name)),
+        );
     }
+    circles
+}
+
+#[test]
+fn the_modules_of_no_crate_import_each_other_in_a_circle() {
+    let circles = circles_in_workspace(Tree::arrows);
     assert!(circles.is_empty(), "these files need each other:\n{}", circles.join("\n"));
 }
 
 #[test]
-fn the_folders_of_the_manager_and_of_the_cli_have_no_import_cycle() {
-    let cycles = ["manager", "cli"].map(|name| {
-        let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src");
-        let tree = Tree::of(&src, &src.join("lib.rs"));
-        tree.circles(tree.arrows_between_folders())
-    });
-    assert!(cycles.concat().is_empty(), "{cycles:#?}");
+fn the_folders_of_no_crate_have_an_import_cycle() {
+    let circles = circles_in_workspace(Tree::arrows_between_folders);
+    assert!(circles.is_empty(), "these folders need each other:\n{}", circles.join("\n"));
 }
 
 /// Holds small crates against their headlines: a law, and the circle that is to be found. The lines of their
@@ -422,7 +426,7 @@ fn check(crates: &str) {
             fs::create_dir_all(path.parent().expect("it lies in src")).expect("its folder");
             fs::write(path, text).expect("the file");
         }
-        assert_eq!(circles_in(folder.path()).join("; "), circle, "{law}");
+        assert_eq!(circles_in(folder.path(), Tree::arrows).join("; "), circle, "{law}");
     }
 }
 

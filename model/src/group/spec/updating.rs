@@ -1,6 +1,6 @@
 //! How members are replaced when the template changes.
 
-use super::allocation::Allocation;
+use super::Allocation;
 use super::window::Windows;
 use crate::limits::{HEALTH_EVERY, HEALTHY_WITHIN, PROGRESS_WITHIN};
 use crate::time::Millis;

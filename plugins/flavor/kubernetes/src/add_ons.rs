@@ -8,20 +8,16 @@ mod progress;
 pub(crate) mod readiness;
 #[cfg(test)]
 mod simulation;
-mod sources;
+pub(crate) mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use spi::AddOnStatus;
-use tokio::time::timeout;
 use types::Problem;
 use types::failpoints::{Protection, is_left_out};
 
-use crate::cluster::Cluster;
-use crate::keys::KeyKind;
 use crate::properties::{AddOnSource, problem};
 use applied::AppliedList;
 use manifest::{LABEL, Manifest, Object, ObjectId};
@@ -31,16 +27,13 @@ use progress::{NotReady, Progress};
 use readiness::Observations;
 use sources::{LoadError, Loaded};
 
-/// Must leave time for the rest of a review.
-const PASS_TIMEOUT: Duration = Duration::from_secs(8);
-const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The name in the status for what has left the spec. No add-on can have it.
 const REMOVED: &str = "(removed)";
 
-type Desired<'a> = BTreeMap<&'a str, Result<Vec<&'a Object>, LoadError>>;
+pub(crate) type Desired<'a> = BTreeMap<&'a str, Result<Vec<&'a Object>, LoadError>>;
 
 /// Two add-ons with the same object would overwrite each other forever. Manifests often share a namespace, which the first one gets.
-fn without_conflicts<'a>(loaded: &'a [(&'a str, Loaded)]) -> Desired<'a> {
+pub(crate) fn without_conflicts<'a>(loaded: &'a [(&'a str, Loaded)]) -> Desired<'a> {
     let mut owners = BTreeMap::new();
     let mut claim = |name: &'a str, objects: &'a [Object]| {
         let mut own = Vec::new();
@@ -62,7 +55,7 @@ fn without_conflicts<'a>(loaded: &'a [(&'a str, Loaded)]) -> Desired<'a> {
 }
 
 /// A server that is down must not block other changes to the group.
-fn problems_in(loaded: &[(&str, Loaded)]) -> Vec<Problem> {
+pub(crate) fn problems_in(loaded: &[(&str, Loaded)]) -> Vec<Problem> {
     let invalid = without_conflicts(loaded).into_iter().filter_map(|(name, it)| match it {
         Err(LoadError::Invalid(why)) => Some(problem(format!("AddOns.{name}"), why, "correct the add-on")),
         _ => None,
@@ -79,57 +72,15 @@ pub(crate) fn inline_problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Proble
     problems_in(&Vec::from_iter(loaded))
 }
 
-impl Cluster<'_> {
-    async fn load_add_ons(&self, is_plan: bool) -> Vec<(&str, Loaded)> {
-        let (all, salt) = (&self.properties.fields.add_ons, self.key(KeyKind::Cluster).map(|it| it.key));
-        let salt = salt.unwrap_or_default();
-        let loads = Vec::from_iter(
-            all.iter().map(|(name, it)| self.shared.add_ons.sources.get(name, it, &salt, is_plan)),
-        );
-        let loaded = join_all(loads).await;
-        all.keys().map(String::as_str).zip(loaded).collect()
-    }
-
-    /// A file that has vanished since it was declared must block neither other changes nor a restore.
-    pub(crate) async fn invalid_add_ons(&self, unchanged: &BTreeSet<String>) -> Vec<Problem> {
-        let mut loaded = self.load_add_ons(true).await;
-        // A restore starts with the cluster's keys and without its record.
-        let is_restore = self.record.is_none() && self.key(KeyKind::Cluster).is_ok();
-        loaded.retain(|(name, it)| it.is_ok() || !is_restore && !unchanged.contains(*name));
-        problems_in(&loaded)
-    }
-
-    pub(crate) async fn sync_add_ons(&self) -> Vec<AddOnStatus> {
-        let Some(clients) = self.clients().ok().filter(|_| !self.context.read_only) else {
-            return Vec::new();
-        };
-        let memory = self.shared.add_ons.clusters.get(&clients.id).unwrap_or_default();
-        self.shared.add_ons.clusters.insert(&clients.id, memory.clone());
-        let (mut progress, loaded) = (memory.lock().await, self.load_add_ons(false).await);
-        let desired = without_conflicts(&loaded);
-        progress.follow(&desired);
-        let mut errors =
-            PassErrors { cluster: Some("timed out waiting for the API server".to_owned()), pruning: None };
-        // Without the watch, the workloads are polled.
-        let watch =
-            async { timeout(WATCH_TIMEOUT, self.watched(&self.shared.add_ons.workloads)).await.ok()?.ok() };
-        let pass = async { progress.pass(self.api().await?.client, watch, &desired, &mut errors).await };
-        if let Ok(Err(why)) = timeout(PASS_TIMEOUT, pass).await {
-            errors.cluster = Some(why);
-        }
-        progress.statuses(&desired, errors)
-    }
-}
-
-struct PassErrors {
+pub(crate) struct PassErrors {
     /// Why nothing is known about the objects.
-    cluster: Option<String>,
-    pruning: Option<String>,
+    pub(crate) cluster: Option<String>,
+    pub(crate) pruning: Option<String>,
 }
 
 impl ClusterProgress {
     /// Forgets what has left the spec.
-    fn follow(&mut self, desired: &Desired<'_>) {
+    pub(crate) fn follow(&mut self, desired: &Desired<'_>) {
         self.add_ons.retain(|name, _| desired.contains_key(name.as_str()));
         for (name, objects) in desired {
             let own = self.add_ons.entry((*name).to_owned()).or_default();
@@ -137,7 +88,7 @@ impl ClusterProgress {
         }
     }
 
-    async fn pass(
+    pub(crate) async fn pass(
         &mut self,
         client: kube::Client,
         watch: impl Future<Output = Option<Observations>>,
@@ -186,7 +137,7 @@ impl ClusterProgress {
         Ok(())
     }
 
-    fn statuses(&mut self, desired: &Desired<'_>, errors: PassErrors) -> Vec<AddOnStatus> {
+    pub(crate) fn statuses(&mut self, desired: &Desired<'_>, errors: PassErrors) -> Vec<AddOnStatus> {
         let mut all = Vec::new();
         for (name, progress) in &mut self.add_ons {
             let obstacle = match &desired[name.as_str()] {

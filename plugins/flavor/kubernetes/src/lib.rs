@@ -4,6 +4,7 @@
 //! cluster, which is one [scope](spi::Scope). The managers store the cluster's keys and its [`record`] as secrets of that scope, and
 //! pass them with every call. The plugin itself stores nothing.
 
+mod add_on_review;
 mod add_ons;
 mod api;
 mod caches;

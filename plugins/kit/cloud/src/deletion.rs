@@ -1,19 +1,16 @@
 //! Deletes machines. A deletion ends when the provider has finished, so that a successor can have the address and disks.
 
-mod records;
-
 use std::sync::Arc;
 
 use spi::{Class, Error};
 use types::InstanceId;
 
 use crate::deadline::{self, as_one_change, with_timeout};
+use crate::deletion_records::Step;
 use crate::errors::retryable;
 use crate::fleet::{Fleet, Polling};
 use crate::machine::{Machine, Phase};
 use crate::provider::Progress;
-pub(crate) use records::Deletions;
-use records::Step;
 
 /// Which machine a deletion may remove.
 #[derive(Clone)]

@@ -12,7 +12,7 @@ use types::tags::{self, Tags};
 use types::{Description, InstanceId, RunStatus};
 
 use crate::deadline::{self, Lane};
-use crate::deletion::Deletions;
+use crate::deletion_records::Deletions;
 use crate::listing::{Instances, Listing};
 use crate::machine::{Machine, Phase};
 use crate::provider::{Profile, Progress, Provider};

@@ -12,6 +12,7 @@ pub mod auth;
 mod creation;
 mod deadline;
 mod deletion;
+mod deletion_records;
 mod driver;
 mod errors;
 mod fleet;

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::network::wire::ENTRIES_AT_ONCE;
 use crate::types::{LogId, Types};
+use crate::wire::ENTRIES_AT_ONCE;
 
 /// How long a leader may delay the commit index; further entries carry it along.
 const HELD: Duration = Duration::from_millis(2);

@@ -170,7 +170,7 @@ impl World {
         if self.rolls {
             self.acts_of_a_rollout(acts);
         }
-        // Nothing is made before a look (model/src/group/plan.rs).
+        // Nothing is made before a look (model/src/planner/plan.rs).
         if self.left.claims > 0 && self.looked && !self.rolls {
             // One more than there are: it must be denied.
             acts.extend((0..3).map(Act::Claim));

@@ -102,7 +102,7 @@ impl World {
         let me = self.state().managers[&id].clone();
         let (before, until) = (self.lineage(), self.index);
         self.agreed = Agreed::new(self.state().begun_anew(before + 1, model::LogIndex(until), id, me));
-        // Those of before stop as soon as they hear of it (raft/src/network/peer_service.rs).
+        // Those of before stop as soon as they hear of it (raft/src/peer_service.rs).
         (self.members, self.up) = (BTreeSet::from([id]), BTreeSet::from([id]));
         self.sets = vec![BTreeSet::from([id])];
         self.ready.clear();

@@ -450,7 +450,7 @@ impl World {
         self.looked = true;
         let mut report = self.report();
         for (id, does) in self.open() {
-            // Its own call is under way: whatever a look shows, the call may do something yet (model/src/group/plan/settle.rs).
+            // Its own call is under way: whatever a look shows, the call may do something yet (model/src/planner/plan/settle.rs).
             let under_way = self
                 .calls
                 .iter()

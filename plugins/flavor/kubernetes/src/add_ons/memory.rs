@@ -16,9 +16,9 @@ use crate::watch::Mirrors;
 const MEMORY_LIFETIME: Duration = Duration::from_secs(40);
 
 pub(crate) struct AddOnMemory {
-    pub(super) sources: Sources,
-    pub(super) workloads: Mirrors<Workloads>,
-    pub(super) clusters: Memo<Arc<tokio::sync::Mutex<ClusterProgress>>>,
+    pub(crate) sources: Sources,
+    pub(crate) workloads: Mirrors<Workloads>,
+    pub(crate) clusters: Memo<Arc<tokio::sync::Mutex<ClusterProgress>>>,
 }
 
 impl Default for AddOnMemory {
@@ -32,7 +32,7 @@ impl Default for AddOnMemory {
 }
 
 #[derive(Default)]
-pub(super) struct ClusterProgress {
+pub(crate) struct ClusterProgress {
     pub(super) add_ons: BTreeMap<String, Progress>,
     pub(super) pruning: Progress,
     /// What has left the spec and still exists, and the part of it that needs an operator's decision.

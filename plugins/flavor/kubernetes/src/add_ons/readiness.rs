@@ -75,7 +75,7 @@ fn rollout(object: &Value) -> Option<String> {
 /// The watched workloads of all add-ons, by UID.
 pub(crate) type Observations = BTreeMap<String, Arc<Observation>>;
 
-pub(super) struct Workloads([Table<Observation>; 3]);
+pub(crate) struct Workloads([Table<Observation>; 3]);
 
 impl Tables for Workloads {
     type Content = Observations;

@@ -1,6 +1,7 @@
 //! Seeded changes of an add-on, with leader changes, failed downloads, and an API server that fails before or after it has acted.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use kube::client::Body;
 use parking_lot::Mutex;

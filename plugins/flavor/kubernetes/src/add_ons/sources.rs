@@ -25,13 +25,13 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(6);
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(super) enum LoadError {
+pub(crate) enum LoadError {
     /// The spec is wrong.
     Invalid(String),
     Unavailable(String),
 }
 
-pub(super) type Loaded = Result<Arc<Vec<Object>>, LoadError>;
+pub(crate) type Loaded = Result<Arc<Vec<Object>>, LoadError>;
 
 struct Load {
     began: Instant,
@@ -40,7 +40,7 @@ struct Load {
 }
 
 #[derive(Default)]
-pub(super) struct Sources(Mutex<BTreeMap<String, Load>>);
+pub(crate) struct Sources(Mutex<BTreeMap<String, Load>>);
 
 /// No message has the URL, which may contain a password.
 async fn download(source: &AddOnSource) -> Result<Vec<u8>, LoadError> {
@@ -72,7 +72,7 @@ async fn load(name: String, source: AddOnSource, salt: String) -> Loaded {
 
 impl Sources {
     /// A plan retries a failed download immediately, because its user may just have uploaded the file.
-    pub(super) async fn get(&self, name: &str, source: &AddOnSource, salt: &str, is_plan: bool) -> Loaded {
+    pub(crate) async fn get(&self, name: &str, source: &AddOnSource, salt: &str, is_plan: bool) -> Loaded {
         let (key, now) = (short_hash(&format!("{name} {salt} {source:?}")), Instant::now());
         let result = {
             let mut all = lock(&self.0);
