@@ -6,22 +6,23 @@ use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// Who may import whom. A plugin sees nothing of the managers.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("infrakit-model", &[]),
+    ("infrakit-types", &[]),
+    ("infrakit-model", &["infrakit-types"]),
     ("infrakit-template", &[]),
     ("infrakit-playbook", &["infrakit-template"]),
     ("infrakit-raft", &["infrakit-model"]),
     ("infrakit-http", &[]),
-    ("infrakit-spi", &["infrakit-model", "infrakit-template", "infrakit-http"]),
-    ("infrakit-kit", &["infrakit-model", "infrakit-http", "infrakit-spi"]),
-    ("infrakit-images", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
-    ("infrakit-aws-session", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
-    ("infrakit-blueprint", &["infrakit-model", "infrakit-spi"]),
-    ("infrakit-cloud", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-spi", &["infrakit-types", "infrakit-template", "infrakit-http"]),
+    ("infrakit-kit", &["infrakit-types", "infrakit-http", "infrakit-spi"]),
+    ("infrakit-images", &["infrakit-types", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-aws-session", &["infrakit-types", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-blueprint", &["infrakit-types", "infrakit-model", "infrakit-spi"]),
+    ("infrakit-cloud", &["infrakit-types", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-bucket", &["infrakit-spi", "infrakit-kit", "infrakit-aws-session", "infrakit-cloud"]),
     (
         PLUGIN,
         &[
-            "infrakit-model",
+            "infrakit-types",
             "infrakit-template",
             "infrakit-spi",
             "infrakit-kit",
@@ -102,13 +103,21 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Every plugin.
 const PLUGIN: &str = "infrakit-{instance,flavor,data,balancer}-*";
 
+/// The plugins that may also import `model`: three read a cluster's spec for their blueprint, and `terraform` reads group specs.
+const PLUGINS_WITH_MODEL: [&str; 4] = [
+    "infrakit-instance-aws",
+    "infrakit-instance-docker",
+    "infrakit-instance-ssh",
+    "infrakit-instance-terraform",
+];
+
 /// The row of a crate.
 fn row(name: &str) -> &str {
     let plugins = ["infrakit-instance-", "infrakit-flavor-", "infrakit-data-", "infrakit-balancer-"];
     if plugins.iter().any(|it| name.starts_with(it)) { PLUGIN } else { name }
 }
 
-/// What the model must never import: it has no I/O, no clock, no randomness and no tasks.
+/// What `types` and `model` must never import: they have no I/O, no clock, no randomness and no tasks.
 const NOT_IN_THE_MODEL: &[&str] =
     &["tokio", "tonic", "openraft", "rocksdb", "tracing", "rand", "futures-util"];
 
@@ -125,13 +134,22 @@ fn every_crate_imports_only_what_its_room_may() {
     for package in metadata.workspace_packages() {
         let (_, allowed) =
             ARROWS.iter().find(|(name, _)| *name == row(&package.name)).expect("checked above");
+        // Even a dev-dependency would recompile a plugin's tests after every edit of the planner.
+        let is_plugin_code = package.manifest_path.starts_with(metadata.workspace_root.join("plugins"));
+        if is_plugin_code && package.dependencies.iter().any(|it| it.name == "infrakit-model") {
+            let may =
+                allowed.contains(&"infrakit-model") || PLUGINS_WITH_MODEL.contains(&package.name.as_str());
+            assert!(may, "{} may not import infrakit-model, not even in its tests", package.name);
+        }
         for dependency in package.dependencies.iter().filter(|it| it.kind == DependencyKind::Normal) {
             let name = dependency.name.as_str();
-            if ours.contains(name) {
+            let is_exception =
+                name == "infrakit-model" && PLUGINS_WITH_MODEL.contains(&package.name.as_str());
+            if ours.contains(name) && !is_exception {
                 assert!(allowed.contains(&row(name)), "{} may not import {name}", package.name);
             }
-            if package.name.as_str() == "infrakit-model" {
-                assert!(!NOT_IN_THE_MODEL.contains(&name), "the model may not import {name}");
+            if matches!(package.name.as_str(), "infrakit-types" | "infrakit-model") {
+                assert!(!NOT_IN_THE_MODEL.contains(&name), "{} may not import {name}", package.name);
             }
             let store = matches!(name, "openraft" | "rocksdb");
             assert!(!store || package.name.as_str() == "infrakit-raft", "{name} belongs to raft alone");
