@@ -201,6 +201,23 @@ def test_the_doctor_names_the_machines_whose_host_key_is_unknown(running):
         assert unverified() == []
 
 
+@pytest.mark.parametrize("fixture", FIXTURES[:1])
+def test_no_command_takes_the_cluster_from_its_managers(front, running):
+    with running.manager():
+        until("the feature level rises", lambda: running.json("status")["featureLevel"] > 4)
+        until("the servers are listed", lambda: running.json("group", "describe", "prod-general")["observedAt"])
+        documents = yaml.safe_load_all(running.run("cluster", "render", "prod.yaml"))
+        (running.home / "parts.yaml").write_text(yaml.safe_dump_all([it for it in documents if it["kind"] != "cluster"]))
+        parts = ["resource/prod", "group/prod-control-plane", "group/prod-general"]
+        running.run("delete", "cluster/prod", "--orphan", "--yes", code=65)
+        running.run("delete", "cluster/prod", *parts, "--orphan", "--yes", code=65)
+        running.run("apply", "parts.yaml", "--applyset", "cluster/prod", "--prune", "--yes", code=65)
+        for part in parts:
+            running.run("delete", part, "--orphan", "--yes", code=6)
+        running.run("plan", "prod.yaml", "--detailed-exitcode")
+    assert not server_changes(front)
+
+
 def test_the_saved_plan_grows_the_pool(running):
     with running.manager():
         running.run("apply", "--plan", "grow.plan")

@@ -101,6 +101,20 @@ def test_fixed_fields_hold(operator):
     assert "already run cluster/prod" in operator.post(operator.render({}, "other"))
 
 
+def test_managers_that_have_lost_their_cluster_name_a_way_back(operator):
+    """Before feature level 5, `delete cluster/prod --orphan` left this state."""
+    assert "cluster login" in operator.change("file", {})
+    record = operator.home / "config/infrakit/clusters/prod/cluster.json"
+    record.parent.mkdir(parents=True, exist_ok=True)
+    record.write_text(json.dumps({"id": operator.managers.json("status")["cluster"]}))
+    error = operator.change("file", {})
+    assert "no longer store cluster/prod" in error
+    assert "cluster login" not in error and "cluster create" not in error
+    (operator.home / "rendered.yaml").write_text(operator.render({}))
+    assert operator.command("apply", operator.home / "rendered.yaml", "--applyset", "cluster/prod", "--allow-missing-plugins") is None
+    assert operator.change("file", {}) is None
+
+
 def test_the_ranges_and_the_cni_of_kubernetes_hold(operator):
     operator.create(**KUBERNETES)
     for field, value in {"PodSubnet": "10.64.0.0/14", "ServiceSubnet": "10.97.0.0/16", "CNI": "none"}.items():

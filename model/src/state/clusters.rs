@@ -42,6 +42,19 @@ impl State {
         }
     }
 
+    /// Refuses to orphan or prune a cluster. Its `Resolved` would be lost, and without that its file no longer describes its machines.
+    pub(super) fn check_cluster_stays(&self, object: &ObjectState) -> Result<(), Refusal> {
+        let key = &object.spec.key;
+        if self.level < 5 || !is_cluster(key) || object.deleting {
+            return Ok(());
+        }
+        Err(ObjectRefusal::Invalid.because(format!(
+            "{} cannot be orphaned or pruned, because its file could not be applied afterwards; to stop changes to its machines, \
+             pause its groups; to delete it, run `infrakit cluster delete FILE`",
+            key.path()
+        )))
+    }
+
     fn stored_cluster(&self) -> Option<&ObjectState> {
         self.objects.iter().find(|(key, it)| is_cluster(key) && !it.deleting).map(|(_, it)| &**it)
     }

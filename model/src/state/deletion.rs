@@ -96,6 +96,7 @@ impl State {
             .map(drop);
         }
         let object = self.objects.get(key).cloned().ok_or_else(|| not_found(key))?;
+        self.check_cluster_stays(&object)?;
         if orphan {
             // This also ends a deletion that has begun.
             let is_destroyed = |it: &&GroupId| {

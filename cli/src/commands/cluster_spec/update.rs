@@ -23,12 +23,32 @@ use crate::report::{self, Failure};
 /// The cluster as its managers store it, and its revision.
 pub(crate) async fn stored(client: &Client, name: &str) -> Result<(ClusterFile, u64), Failure> {
     let path = format!("cluster/{name}");
-    let object = diagnosis::reads::object(client, &path, false).await.map_err(|error| match error.code {
-        Code::NotFound | Code::Invalid => not_logged_in(name)
-            .cause("the managers that answered do not manage that cluster; check --host and INFRAKIT_HOST"),
-        _ => error.into(),
-    })?;
+    let object = match diagnosis::reads::object(client, &path, false).await {
+        Err(error) if matches!(error.code, Code::NotFound | Code::Invalid) => {
+            return Err(not_stored(client, name).await);
+        }
+        found => found?,
+    };
     Ok((ClusterFile::new(&path, &api::object_spec_from(&object.spec.unwrap_or_default())?)?, object.revision))
+}
+
+/// Explains why the managers lack the cluster. If they are the cluster's own, neither a login nor a creation helps.
+async fn not_stored(client: &Client, name: &str) -> Failure {
+    let are_own_managers = match Record::load(name) {
+        Ok(record) => client.status().await.is_ok_and(|status| status.cluster == record.id),
+        Err(_) => false,
+    };
+    if !are_own_managers {
+        return not_logged_in(name)
+            .cause("the managers that answered do not manage that cluster; check --host and INFRAKIT_HOST");
+    }
+    Failure::new(format!("the managers of cluster `{name}` no longer store cluster/{name}"))
+        .cause("it was orphaned or pruned, together with the images, versions and keys that were resolved for its file")
+        .remedy(format!(
+            "apply the output of an earlier `infrakit cluster render` with `--applyset cluster/{name}`, after reviewing its plan; \
+             or run `infrakit cluster restore FILE --from BACKUP` with an earlier backup; or run `infrakit cluster delete FILE`"
+        ))
+        .exit(report::NOT_FOUND)
 }
 
 fn not_logged_in(name: &str) -> Failure {

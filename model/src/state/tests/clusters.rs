@@ -2,7 +2,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::access::secret::SecretName;
-use crate::objects::change::ObjectDeclaration;
+use crate::ids::Revision;
+use crate::objects::change::{ObjectDeclaration, PruneRequest};
 use crate::objects::cluster::{Backups, Requirement};
 use crate::objects::takeover::Renames;
 use crate::objects::{check, key};
@@ -102,6 +103,45 @@ fn a_cluster_cannot_be_renamed() {
         renames.objects.insert(key("cluster/prod").unwrap(), key("cluster/other").unwrap());
     }
     assert!(refusal(&mut with_cluster(5), change).contains("cannot be renamed"));
+}
+
+#[test]
+fn a_cluster_cannot_be_orphaned_or_pruned_since_level_5() {
+    let cluster = key("cluster/prod").unwrap();
+    let group = key("group/prod-control-plane").unwrap();
+    let origin = crate::command::Origin { apply_set: cluster.path(), note: String::new() };
+    let mut creation = declare(json!({}), &[]);
+    if let Change::DeclareObjects { origin: of_creation, .. } = &mut creation {
+        *of_creation = origin.clone();
+    }
+    for level in [4, 5] {
+        for change in [
+            Change::DeleteObjects { keys: vec![cluster.clone()], orphan: true },
+            Change::DeleteObjects { keys: vec![cluster.clone(), group.clone()], orphan: true },
+            Change::Object { key: cluster.clone(), verb: Verb::Release },
+            Change::DeclareObjects {
+                objects: Vec::new(),
+                groups: vec![control_plane("10.192.0.0/12")],
+                origin: origin.clone(),
+                prune: Some(PruneRequest {
+                    keys: vec![(cluster.clone(), Revision(1))],
+                    allow_data_loss: false,
+                }),
+                renames: Renames::default(),
+            },
+        ] {
+            let mut machine = at_level(level);
+            assert_eq!(refusal(&mut machine, creation.clone()), "");
+            let message = refusal(&mut machine, change);
+            if level == 4 {
+                assert_eq!(message, "");
+            } else {
+                assert!(message.contains("cluster/prod cannot be orphaned or pruned"), "{message}");
+                assert!(machine.state.declared(&cluster).is_some());
+                assert!(machine.state.declared(&group).is_some());
+            }
+        }
+    }
 }
 
 /// A Kubernetes cluster with three control-plane machines, and a pool of this size.
