@@ -26,8 +26,9 @@ use crate::boot::manager::SOCKET;
 use crate::console;
 use crate::error::{Error, cannot_use};
 
+const COPY_SWARM: &str = include_str!("backup/copy_swarm.sh");
 const LOCK: &str = "/run/infrakit-backup.lock";
-/// During an upgrade, a manager of 0.5.0 may be the caller, which never ends its request.
+/// During an upgrade, the caller may be a manager of 0.5.0, which never closes its side of the connection.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,9 +58,9 @@ fn secret(state: &State, name: &str) -> Result<String, Error> {
     Ok(String::from_utf8_lossy(stored.value.expose()).into_owned())
 }
 
-/// The directory that this machine uses, if that is lost with the machine.
+/// The directory for the backups, unless the storage outlives this machine.
 ///
-/// 0.5.0 has accepted a temporary directory, in which a backup would not last. Such backups go where they would without `To`.
+/// 0.5.0 accepted a temporary directory, in which a backup would not last. Such backups go to the default directory instead.
 async fn local_directory(spec: &Backups) -> Result<Option<&str>, Error> {
     match &spec.to {
         BackupLocation::Bucket { .. } => return Ok(None),
@@ -81,9 +82,8 @@ pub async fn serve(
     etcd_snapshot: impl AsyncFnOnce(&str) -> Result<Chunks<'static>, cluster_backup::Error>,
 ) -> Result<Option<LastBackup>, Error> {
     let request = Request::read();
-    let _lock = std::fs::File::create(LOCK)
-        .and_then(|it| it.lock().map(|()| it))
-        .map_err(cannot_use(Path::new(LOCK)))?;
+    let lock = std::fs::File::create(LOCK).and_then(|file| file.lock().map(|()| file));
+    let _lock = lock.map_err(cannot_use(Path::new(LOCK)))?;
     let client = Client::new(&Addresses::parse(SOCKET)?, None)?;
     let key = fetch_key(&client, false).await?;
     let encoded = fetch_state(&client).await?;
@@ -108,12 +108,14 @@ pub async fn serve(
     .after(&stored);
 
     // Another machine may have taken a local backup, so only a shared storage can be compared with the record.
-    let is_comparable = |it: &LastBackup| it.location == location(spec) && it.local_directory.is_none();
-    let recorded = LastBackup::of(&state).filter(|it| directory.is_none() && is_comparable(it));
+    let is_comparable = |last: &LastBackup| last.location == location(spec) && last.local_directory.is_none();
+    let recorded = LastBackup::of(&state).filter(|last| directory.is_none() && is_comparable(last));
     let mut previous = recorded.clone();
-    previous.iter_mut().for_each(|it| compare_with_storage(it, &stored, head.at));
+    if let Some(previous) = &mut previous {
+        compare_with_storage(previous, &stored, head.at);
+    }
     if request == Request::Check && (directory.is_none() || is_current(&stored, &name, spec)) {
-        if let Some(changed) = previous.filter(|it| Some(it) != recorded.as_ref()) {
+        if let Some(changed) = previous.filter(|compared| Some(compared) != recorded.as_ref()) {
             let index = state.variables.get(VARIABLE).map(|it| it.index.0);
             record(&client, &changed, index).await?;
         }
@@ -126,7 +128,7 @@ pub async fn serve(
     }
     let snapshot = match cluster.is_kubernetes() {
         true => etcd_snapshot(&secret(&state, &format!("kubernetes.{}.etcd-ca", name.cluster))?).await?,
-        false => of_swarm()?,
+        false => swarm_snapshot()?,
     };
     let saved = save(&store, spec, &name, &key, seal(&key, encoded, snapshot)).await?;
     if let Some(error) = &saved.clean_up_error {
@@ -153,33 +155,32 @@ fn is_current(stored: &[BackupName], next: &BackupName, spec: &Backups) -> bool 
     latest.is_some_and(|it| it.at.as_millisecond().abs_diff(next.at.as_millisecond()) < spec.interval.0)
 }
 
-/// With `if_index`, a record that another machine has written meanwhile stays.
+/// Stores the record of the last backup. With `if_index`, it does not overwrite a record that another machine has written meanwhile.
 async fn record(client: &Client, last: &LastBackup, if_index: Option<u64>) -> Result<(), Error> {
     let change =
         pb::VariableChange { key: VARIABLE.to_owned(), value: Some(json!(last).to_string()), if_index };
     let request_id = api::request_id_bytes(RequestId(rand::random()));
     let request = pb::ChangeVariablesRequest { request_id, changes: vec![change], if_version: None };
-    match client.call(async |it| it.variables().change(request.clone()).await).await {
+    match client.call(async |managers| managers.variables().change(request.clone()).await).await {
         Err(error) if error.code != Code::Conflict || if_index.is_none() => Err(error.into()),
         _ => Ok(()),
     }
 }
 
-fn of_swarm() -> Result<Chunks<'static>, cluster_backup::Error> {
-    output_of(
-        Command::new("sh").args(["-c", include_str!("backup/copy_swarm.sh")]),
-        "cannot copy the Swarm's state",
-    )
+fn swarm_snapshot() -> Result<Chunks<'static>, cluster_backup::Error> {
+    output_of(Command::new("sh").args(["-c", COPY_SWARM]), "cannot copy the Swarm's state")
 }
 
 #[cfg(test)]
 mod tests {
+    use super::COPY_SWARM;
+
     #[test]
     fn a_copy_of_a_swarm_blames_autolock_only_if_docker_reports_it() {
         let error_with = |info: &str| {
             // The function takes the place of `timeout 30 docker VERB`.
             let docker = format!("timeout() {{ [ $3 != info ] || {info}; }}");
-            let script = format!("{docker}\n{}", include_str!("backup/copy_swarm.sh"));
+            let script = format!("{docker}\n{COPY_SWARM}");
             let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
             assert!(!output.status.success() && output.stdout.is_empty());
             String::from_utf8(output.stderr).unwrap()

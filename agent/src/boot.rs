@@ -20,7 +20,7 @@ use directory::{DATA, Directory, FAILED, FINISHED};
 use link::Link;
 
 pub const STATE_DIR: &str = "/var/lib/infrakit-boot";
-/// Marks the first machine of `cluster create`, which has got its boot data and the managers' state over SSH.
+/// Marks the first machine of `cluster create`, which has received its boot data and the managers' state over SSH.
 pub const HANDED_OVER: &str = "step-handed-over";
 
 /// How a boot has ended, unless that is an [`Error`].
@@ -66,7 +66,8 @@ pub async fn run(state_dir: PathBuf, is_seed: bool) -> Result<Outcome, Error> {
             Ok(Some(step)) => directory.write(FAILED, &step)?,
             // The log may be unwritable too, as on a full disk.
             Err(error) => {
-                let (step, output) = (current.borrow().clone(), format!("{error}: {}\n", error.cause_text()));
+                let step = current.borrow().clone();
+                let output = format!("{error}: {}\n", error.cause_text());
                 link.report_end(pb::BootReport { step, output, failed: true, ..Default::default() }).await;
                 return Err(error);
             }
@@ -74,13 +75,9 @@ pub async fn run(state_dir: PathBuf, is_seed: bool) -> Result<Outcome, Error> {
     }
     let failed = directory.read(FAILED).ok();
     let step = failed.clone().unwrap_or_default();
-    link.report_end(pb::BootReport {
-        step,
-        finished: failed.is_none(),
-        failed: failed.is_some(),
-        ..Default::default()
-    })
-    .await;
+    let end =
+        pb::BootReport { step, finished: failed.is_none(), failed: failed.is_some(), ..Default::default() };
+    link.report_end(end).await;
     conclude(failed, &directory).await
 }
 
@@ -88,7 +85,7 @@ fn read_data(directory: &Directory) -> Result<BootData, Error> {
     serde_json::from_str(&directory.read(DATA)?).map_err(Error::DamagedBootData)
 }
 
-/// `failed` is the name of the step that has failed.
+/// Ends the boot, and removes its secrets. `failed` is the name of the step that has failed.
 async fn conclude(failed: Option<String>, directory: &Directory) -> Result<Outcome, Error> {
     let Some(step) = failed else {
         directory.write(FINISHED, "")?;

@@ -53,7 +53,7 @@ pub struct Sighting {
 impl LastBackup {
     /// The record of a backup of `state`, which began at `at`.
     pub fn new(name: String, spec: &Backups, bytes: u64, at: Timestamp, state: &State) -> Self {
-        let control_plane = cluster_in(state).and_then(|(_, it)| state.group(it.groups.first()?));
+        let control_plane = cluster_in(state).and_then(|(_, cluster)| state.group(cluster.groups.first()?));
         Self {
             name,
             location: location(spec),
@@ -85,7 +85,9 @@ impl LastBackup {
         self.missing.as_ref().is_some_and(|it| it.name == self.name)
     }
 
-    /// Whether the next backup is not due yet. A time far in the future comes from a wrong clock, and must not suspend the backups.
+    /// Whether the next backup is not due yet.
+    ///
+    /// A time far in the future comes from a wrong clock, and must not suspend the backups.
     pub fn is_current(&self, spec: &Backups, now: Timestamp) -> bool {
         self.location == location(spec) && now.0.abs_diff(self.at_ms) < spec.interval.0 && !self.is_missing()
     }
@@ -98,6 +100,6 @@ pub fn location(spec: &Backups) -> String {
 
 /// The object that `cluster create` has stored.
 pub fn cluster_in(state: &State) -> Option<(&ObjectState, Cluster)> {
-    let (_, object) = state.objects.iter().find(|(key, it)| is_cluster(key) && !it.deleting)?;
+    let (_, object) = state.objects.iter().find(|(key, object)| is_cluster(key) && !object.deleting)?;
     Some((object, object.spec.read(Cluster::read)))
 }

@@ -14,14 +14,14 @@ pub fn towards(other: IpAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip()).filter(|it| !it.is_unspecified())
 }
 
-/// The address at which the cluster reaches this machine: its logical ID, or else the one with a route to the managers.
+/// The address at which the cluster reaches this machine: its logical ID, or else the address with a route to the managers.
 ///
-/// The managers' order changes during a boot, and they may be on several networks. The address of the `previous` step therefore stays
-/// while it has the route to any manager.
+/// The managers' order changes during a boot, and they may be on several networks. The address of the `previous` step is therefore
+/// reused as long as it is the source address for any manager.
 pub(super) fn in_cluster(logical_id: &str, managers: &str, previous: &str) -> Option<IpAddr> {
-    let fixed = logical_id.parse().ok().filter(|it: &IpAddr| UdpSocket::bind((*it, 0)).is_ok());
-    let managers = managers.split(' ').filter_map(|it| it.to_socket_addrs().ok()).flatten();
-    fixed.or_else(|| choose(managers.filter_map(|it| towards(it.ip())), previous))
+    let fixed = logical_id.parse().ok().filter(|address: &IpAddr| UdpSocket::bind((*address, 0)).is_ok());
+    let managers = managers.split(' ').filter_map(|manager| manager.to_socket_addrs().ok()).flatten();
+    fixed.or_else(|| choose(managers.filter_map(|manager| towards(manager.ip())), previous))
 }
 
 fn choose(sources: impl Iterator<Item = IpAddr>, previous: &str) -> Option<IpAddr> {

@@ -12,11 +12,11 @@ pub(super) const SCRIPT: &str = "step-script";
 const SNAPSHOT: &str = "step-snapshot";
 /// The managers' addresses, separated by spaces.
 pub(super) const MANAGERS: &str = "managers";
-/// The address of this machine's own manager, once manager.sh has installed that.
+/// The address of this machine's own manager, once manager.sh has installed the manager.
 pub(super) const OWN_MANAGER: &str = "step-own-manager";
 /// The `INFRAKIT_ADDRESS` of the latest step.
 pub(super) const ADDRESS: &str = "step-address";
-/// Has the name of the step that failed.
+/// Contains the name of the step that failed.
 pub(super) const FAILED: &str = "failed";
 pub(super) const FINISHED: &str = "finished";
 
@@ -28,7 +28,8 @@ pub(super) struct Directory {
 impl Directory {
     /// Waits until no other process uses the directory.
     pub(super) fn lock(path: PathBuf) -> Result<Self, Error> {
-        let lock = File::open(&path).and_then(|it| it.lock().map(|()| it)).map_err(cannot_use(&path))?;
+        let lock =
+            File::open(&path).and_then(|file| file.lock().map(|()| file)).map_err(cannot_use(&path))?;
         Ok(Self { path: path.canonicalize().map_err(cannot_use(&path))?, _lock: lock })
     }
 
@@ -45,7 +46,7 @@ impl Directory {
         std::fs::read_to_string(&path).map(|it| it.trim().to_owned()).map_err(cannot_use(&path))
     }
 
-    /// A power cut leaves the old file or the new one. Only the owner can read or run it.
+    /// A power cut leaves the old file or the new one. Only the owner can read or run the file.
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Error> {
         let path = self.path.join(name);
         spi::write_atomically(&path, text, 0o700).map_err(cannot_use(&path))

@@ -29,7 +29,7 @@ fn connect(managers: &str, token: &str) -> Result<Client, Error> {
 }
 
 /// Whether the leader has refused the token. The error's code does not show that, because a failed handshake, as with a wrong
-/// clock, has the same one. A leader of 0.5.0 reports no reason, so the machine keeps retrying until that leader is upgraded.
+/// clock, has the same code. A leader of 0.5.0 reports no reason, so the machine keeps retrying until that leader is upgraded.
 fn is_refusal(error: &api::Error) -> bool {
     error.reason == Some(Reason::BootTokenRefused)
 }
@@ -75,7 +75,7 @@ impl<'a> Link<'a> {
     }
 
     async fn report(&mut self, mut report: pb::BootReport) -> Result<(), api::Error> {
-        // The temporary manager of `bootstrap --outside` leaves as soon as this machine's has joined, even between two reports.
+        // The temporary manager of `bootstrap --outside` leaves as soon as this machine's manager has joined, even between two reports.
         if let Ok(own) = self.directory.read(OWN_MANAGER)
             && !self.managers.split(' ').any(|it| it == own)
             && let Ok(client) = connect(&format!("{} {own}", self.managers), &self.credential.token)
@@ -85,15 +85,16 @@ impl<'a> Link<'a> {
         // The log does not exist before the first step.
         let _ = self.output.update(&self.directory.log());
         report.output.insert_str(0, &self.output.text());
-        (report.credential, report.skipped_lines) =
-            (Some(self.credential.clone()), self.output.skipped_lines);
-        let managers =
-            self.client.call(async |it| it.boots().report(report.clone()).await).await?.managers.join(" ");
+        report.credential = Some(self.credential.clone());
+        report.skipped_lines = self.output.skipped_lines;
+        let reply = self.client.call(async |it| it.boots().report(report.clone()).await).await?;
+        let managers = reply.managers.join(" ");
         if managers != self.managers
             && let Ok(client) = connect(&managers, &self.credential.token)
             && self.directory.write(MANAGERS, &managers).is_ok()
         {
-            (self.client, self.managers) = (client, managers);
+            self.client = client;
+            self.managers = managers;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 const MAX_BYTES: usize = 16 << 10;
-/// A longer line is left out. If it were cut, the managers could not redact a secret at the cut.
+/// A longer line is omitted. If it were truncated, the managers could not redact a secret that spans the cut.
 const MAX_LINE_BYTES: u64 = 3000;
 
 /// The last whole lines of a file that grows.
@@ -35,11 +35,8 @@ impl Tail {
             }
             self.offset += length;
             if !std::mem::replace(&mut self.is_in_long_line, !is_whole) {
-                self.push(if is_whole {
-                    String::from_utf8_lossy(&line).into()
-                } else {
-                    "(a long line)\n".into()
-                });
+                let text = if is_whole { String::from_utf8_lossy(&line) } else { "(a long line)\n".into() };
+                self.push(text.into_owned());
             }
         }
     }
@@ -66,7 +63,8 @@ mod tests {
 
     #[test]
     fn no_line_is_cut_and_the_size_is_bounded() {
-        let (mut file, mut tail) = (tempfile::NamedTempFile::new().unwrap(), Tail::default());
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        let mut tail = Tail::default();
         let mut append = |text: &str| {
             file.write_all(text.as_bytes()).unwrap();
             tail.update(file.path()).unwrap();

@@ -1,4 +1,4 @@
-//! The boot step for `BootService.Manager`. It installs what the Debian package installs, configures that, and starts it.
+//! The boot step for `BootService.Manager`. It installs what the Debian package installs, then configures and starts the manager.
 
 use std::collections::BTreeMap;
 
@@ -24,15 +24,15 @@ pub const SOCKET: &str = "/var/lib/infrakit/manager.sock";
 pub fn plugins<'a>(data: &'a BootData, setup: &'a ManagerSetup) -> BTreeMap<&'a str, &'a str> {
     let named = data.plugins.iter().chain(&setup.plugins).map(String::as_str);
     let all = ["vanilla", "combo"].into_iter().chain(named);
-    all.map(|it| (it.split_once(':').map_or(it, |(_, name)| name), it)).collect()
+    all.map(|entry| (entry.split_once(':').map_or(entry, |(_, name)| name), entry)).collect()
 }
 
 /// One argument of a command in a unit file.
 fn unit_word(text: &str) -> String {
-    let escaped = text.chars().map(|it| match it {
-        '%' | '$' => format!("{it}{it}"),
-        '\0'..' ' | '"' | '\\' => format!("\\x{:02x}", u32::from(it)),
-        _ => it.to_string(),
+    let escaped = text.chars().map(|character| match character {
+        '%' | '$' => format!("{character}{character}"),
+        '\0'..' ' | '"' | '\\' => format!("\\x{:02x}", u32::from(character)),
+        _ => character.to_string(),
     });
     format!("\"{}\"", escaped.collect::<String>())
 }
@@ -70,8 +70,8 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
             .map(|(name, text)| put(&format!("{FILES_DIR}/{name}"), &file_content(text), "640")),
     );
 
-    let others =
-        Architecture::ALL.iter().filter(|it| Some(**it) != Architecture::named(std::env::consts::ARCH));
+    let own_architecture = Architecture::named(std::env::consts::ARCH);
+    let others = Architecture::ALL.iter().filter(|it| Some(**it) != own_architecture);
     let needs_docker = plugins.values().any(|it| matches!(it.split(':').next(), Some("swarm" | "docker")));
     let variables = [
         ("token", data.join_token.as_str()),
@@ -89,7 +89,8 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
 /// The script that gives an installed manager's plugins new values, and waits until they serve again.
 pub fn update_script(variables: &BTreeMap<String, String>, files: &BTreeMap<String, String>) -> String {
     let put = |(name, text): (&String, &String)| {
-        let (path, text) = (shell_quote(&format!("{FILES_DIR}/{name}")), shell_quote(&file_content(text)));
+        let path = shell_quote(&format!("{FILES_DIR}/{name}"));
+        let text = shell_quote(&file_content(text));
         format!("put {path} {text}\n")
     };
     // The last assignment of a variable counts.

@@ -17,7 +17,7 @@ use super::{address, firewall, manager};
 use crate::console;
 use crate::error::{Error, cannot_use};
 
-/// For a named step. Another script may not be idempotent, so it runs again only if a reboot has interrupted it.
+/// Applies to named steps. Any other script may not be idempotent, so it runs again only if a reboot has interrupted it.
 const MAX_ATTEMPTS: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// A script that reboots its machine must not do so forever.
@@ -40,7 +40,7 @@ fn scripts_of(data: &BootData) -> Vec<String> {
     }
     scripts.extend((!data.firewall_rules.is_empty()).then(|| firewall::step(&data.firewall_rules)));
     scripts.extend(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
-    scripts.extend(data.settings.manager.as_ref().map(|it| manager::step(data, it)));
+    scripts.extend(data.settings.manager.as_ref().map(|setup| manager::step(data, setup)));
     let notify = format!(
         "{NOTIFY_FLAVORS}\nn=0; until notify finished; do [ $((n += 1)) -lt 100 ] || exit; sleep 2; done"
     );
@@ -76,6 +76,7 @@ pub(super) async fn run_all(
     Ok(None)
 }
 
+/// Returns whether the step has succeeded.
 async fn run_step(
     name: &str,
     script: &str,
@@ -86,7 +87,7 @@ async fn run_step(
     let path = directory.log();
     let log =
         OpenOptions::new().create(true).append(true).mode(0o600).open(&path).map_err(cannot_use(&path))?;
-    // The console gets only these lines. Its readers need no role in the cluster, and nothing redacts it.
+    // The console gets only these lines, because it is not redacted and its readers need no role in the cluster.
     let note = |text: String| {
         console::line(&format!("infrakit: {text}"));
         writeln!(&log, "\ninfrakit: {text}").map_err(cannot_use(&path))
@@ -122,7 +123,7 @@ async fn run_step(
     Ok(false)
 }
 
-/// A shutdown makes steps fail. They run again at the next boot.
+/// Never returns during a shutdown. A step that fails because of the shutdown then runs again at the next boot.
 async fn wait_if_shutting_down() {
     let state = Command::new("systemctl").arg("is-system-running").output().await;
     if state.is_ok_and(|it| it.stdout.starts_with(b"stopping")) {

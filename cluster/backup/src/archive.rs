@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The file's key is derived by HKDF-SHA256 from the cluster's backup key, with the whole header as the salt. A frame's nonce is its
-//! number, and the last frame has a part of its own, so no frame can be changed, moved or left out.
+//! number, and the last frame has a part of its own, so no frame can be changed, moved or omitted.
 
 use std::future::ready;
 
@@ -24,7 +24,7 @@ const MAGIC: &[u8] = b"INFRAKIT CLUSTER BACKUP 1\n";
 const KEY_ID_BYTES: usize = 12;
 const SALT_BYTES: usize = 32;
 const MAX_DATA_BYTES: usize = 1 << 20;
-/// With the part and the tag.
+/// The data, the byte that names its part, and the authentication tag.
 const MAX_FRAME_BYTES: usize = MAX_DATA_BYTES + 17;
 
 /// The parts: the managers' state, with the specs and the keys; the orchestrator's snapshot; and the end.
@@ -54,7 +54,8 @@ impl Cipher {
     fn seal(&mut self, part: u8, data: &[u8]) -> Vec<u8> {
         let mut frames = Vec::new();
         for piece in data.chunks(MAX_DATA_BYTES).chain(data.is_empty().then_some(data)) {
-            let (mut body, nonce) = ([piece, &[part]].concat(), self.next_nonce());
+            let mut body = [piece, &[part]].concat();
+            let nonce = self.next_nonce();
             self.key
                 .seal_in_place_append_tag(nonce, Aad::empty(), &mut body)
                 .expect("a frame is short enough");
@@ -73,12 +74,12 @@ pub(crate) fn chunks_of<'a>(reader: impl AsyncRead + Unpin + 'a) -> Chunks<'a> {
     chunks.map_err(Error::Read).boxed_local()
 }
 
-/// The caller must stop at the first error. `state` is an encoded [`Backup`].
+/// Encrypts a backup. The caller must stop at the first error. `state` is an encoded [`Backup`].
 pub fn seal<'a>(key: &Key, state: Vec<u8>, snapshot: Chunks<'a>) -> Chunks<'a> {
     let header = [MAGIC, key.id().as_bytes(), &rand::random::<[u8; SALT_BYTES]>()].concat();
     let mut cipher = Cipher::new(key, &header);
     let one = |part, data| stream::once(ready(Ok((part, data))));
-    let parts = one(STATE, state).chain(snapshot.map_ok(|it| (SNAPSHOT, it))).chain(one(END, Vec::new()));
+    let parts = one(STATE, state).chain(snapshot.map_ok(|data| (SNAPSHOT, data))).chain(one(END, Vec::new()));
     stream::once(ready(Ok(header)))
         .chain(parts.map_ok(move |(part, data)| cipher.seal(part, &data)))
         .boxed_local()
@@ -110,7 +111,8 @@ impl<'a> Sealed<'a> {
         let mut taken = Vec::with_capacity(length);
         while taken.len() < length {
             if self.used == self.chunk.len() {
-                (self.chunk, self.used) = (Vec::new(), 0);
+                self.chunk = Vec::new();
+                self.used = 0;
                 self.chunk = self.source.try_next().await?.ok_or(Defect::Truncated)?;
             }
             let end = self.chunk.len().min(self.used + length - taken.len());
@@ -120,14 +122,15 @@ impl<'a> Sealed<'a> {
         Ok(taken)
     }
 
-    /// `None` after the last.
+    /// Returns the frame's part and data, or `None` after the last frame.
     async fn next_frame(&mut self, cipher: &mut Cipher) -> Result<Option<(u8, Vec<u8>)>, Error> {
         let length =
             u32::from_le_bytes(self.take(4).await?.try_into().expect("four bytes were taken")) as usize;
         if length > MAX_FRAME_BYTES {
             return Err(Defect::Damaged.into());
         }
-        let (mut data, nonce) = (self.take(length).await?, cipher.next_nonce());
+        let mut data = self.take(length).await?;
+        let nonce = cipher.next_nonce();
         let length =
             cipher.key.open_in_place(nonce, Aad::empty(), &mut data).map_err(|_| Defect::Damaged)?.len();
         data.truncate(length);
@@ -135,12 +138,14 @@ impl<'a> Sealed<'a> {
         Ok((part != END).then_some((part, data)))
     }
 
-    /// Authenticates all of it. Returns the managers' state, and the size of the snapshot.
+    /// Authenticates the whole backup. Returns the managers' state, and the size of the snapshot.
     pub async fn verify(mut self, key: &Key) -> Result<(Backup, u64), Error> {
         if key.id() != self.key_id() {
             return Err(Defect::WrongKey { needed: self.key_id(), given: key.id() }.into());
         }
-        let (mut cipher, mut state, mut size) = (Cipher::new(key, &self.header), Vec::new(), 0);
+        let mut cipher = Cipher::new(key, &self.header);
+        let mut state = Vec::new();
+        let mut size = 0;
         while let Some((part, data)) = self.next_frame(&mut cipher).await? {
             match part {
                 STATE => state.extend_from_slice(&data),
@@ -161,11 +166,13 @@ impl<'a> Sealed<'a> {
         Ok(Backup::decode(state.into()).map_err(Defect::State)?)
     }
 
+    /// The orchestrator's snapshot, decrypted.
     pub fn snapshot(self, key: &Key) -> Chunks<'a> {
-        let frames =
-            stream::try_unfold((Cipher::new(key, &self.header), self), |(mut cipher, mut sealed)| async {
-                Ok::<_, Error>(sealed.next_frame(&mut cipher).await?.map(|it| (it, (cipher, sealed))))
-            });
+        let cipher = Cipher::new(key, &self.header);
+        let frames = stream::try_unfold((cipher, self), |(mut cipher, mut sealed)| async {
+            let frame = sealed.next_frame(&mut cipher).await?;
+            Ok::<_, Error>(frame.map(|frame| (frame, (cipher, sealed))))
+        });
         frames.try_filter_map(|(part, data)| ready(Ok((part == SNAPSHOT).then_some(data)))).boxed_local()
     }
 }

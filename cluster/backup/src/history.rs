@@ -1,12 +1,12 @@
-//! Tells the backups of a cluster from those of its copies, which have the same name, key and storage.
+//! Distinguishes the backups of a cluster from those of its copies, which have the same name, key and storage.
 //!
 //! A *history* is the series of backups of the cluster at one site: one set of machines and resources at a provider. A restore that
 //! finds what remains of the backup's own site replaces that cluster, and continues its history. Any other restore may have created a
 //! copy, so it begins a new history.
 //!
-//! A site is recognized by the managers' lineages. Every restore begins a new lineage, and each instance has its creator's in a tag.
+//! A site is recognized by the managers' lineages. Every restore begins a new lineage, and each instance has its creator's lineage in a tag.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::last_backup::{LastBackup, Sighting, VARIABLE as LAST_BACKUP};
 use model::state::Variable;
@@ -31,7 +31,7 @@ pub struct History {
     pub id: String,
     /// The lineage of the latest restored backup. All later lineages have run at this site.
     restored_lineage: u32,
-    /// What that restore has found at this site.
+    /// The lineages that the latest restore has found at this site.
     inherited: Site,
     /// The highest sequence number that the restore has seen. The machines that had those backups may be gone.
     sequence: u64,
@@ -59,11 +59,11 @@ impl History {
 pub fn has_run_at(state: &State, site: &Site) -> bool {
     let history = History::of(state);
     let ancestors = state.lineages.earlier.iter().map(|it| it.lineage).chain([state.lineages.now]);
-    let mut own = ancestors.filter(|it| *it > history.restored_lineage).chain(history.inherited);
-    own.any(|it| site.contains(&it))
+    let mut own = ancestors.filter(|lineage| *lineage > history.restored_lineage).chain(history.inherited);
+    own.any(|lineage| site.contains(&lineage))
 }
 
-/// Gives a backup that is about to be restored at `site` the history of the restored cluster. Returns whether that is a new one.
+/// Gives a backup that is about to be restored at `site` the history of the restored cluster. Returns whether the history is new.
 pub fn prepare_restore(backup: &mut Backup, site: &Site, stored: &[BackupName]) -> bool {
     let state = &mut backup.state;
     let old = History::of(state);
@@ -77,7 +77,7 @@ pub fn prepare_restore(backup: &mut Backup, site: &Site, stored: &[BackupName]) 
     };
     let variable = Variable { value: json!(history).to_string().into(), index: backup.head.last.index };
     state.variables.insert(VARIABLE.to_owned(), variable);
-    // That backup precedes the restored one, and may belong to another history.
+    // The recorded backup precedes the restored backup, and may belong to another history.
     state.variables.remove(LAST_BACKUP);
     is_new
 }
@@ -85,20 +85,21 @@ pub fn prepare_restore(backup: &mut Backup, site: &Site, stored: &[BackupName]) 
 /// Notes in the record of the last backup whether the storage has lost that backup, and whether a copy of the cluster writes there.
 pub fn compare_with_storage(record: &mut LastBackup, stored: &[BackupName], now: Timestamp) {
     let Some(last) = BackupName::parse(&record.name) else { return };
-    let sighting = |it: &BackupName| Some(Sighting { name: it.to_string(), at_ms: now.0 });
-    // A later backup may have replaced it before that one was recorded.
+    let sighting = |name: &BackupName| Some(Sighting { name: name.to_string(), at_ms: now.0 });
+    // A later backup that is not recorded yet may have replaced the recorded backup.
     let is_covered = stored.iter().any(|it| *it == last || last.precedes(it));
     if !is_covered && record.missing.as_ref().is_none_or(|it| it.name != record.name) {
         record.missing = sighting(&last);
     }
-    let mut highest = std::collections::BTreeMap::new();
+    let mut highest = BTreeMap::new();
     for other in stored.iter().rev().filter(|it| it.key_id == last.key_id && it.history != last.history) {
         if highest.contains_key(&other.history) || highest.len() == MAX_OTHER_HISTORIES {
             continue;
         }
         highest.insert(other.history.clone(), other.sequence);
-        let known = record.other_histories.as_ref();
-        if known.is_some_and(|it| it.get(&other.history).is_none_or(|seen| other.sequence > *seen)) {
+        if let Some(known) = &record.other_histories
+            && known.get(&other.history).is_none_or(|seen| other.sequence > *seen)
+        {
             record.foreign = sighting(other);
         }
     }

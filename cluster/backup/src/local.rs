@@ -9,7 +9,7 @@ use crate::error::{Error, cannot_use};
 use crate::names::BackupName;
 use crate::store::Store;
 
-/// Where a machine keeps its backups without `Backups.To`.
+/// Where a machine stores its backups without `Backups.To`.
 pub const DIRECTORY: &str = "/var/lib/infrakit-backups";
 /// The service has its own /tmp and /var/tmp, which systemd removes when the service ends. The others are in memory.
 const TEMPORARY: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/var/run", "/dev"];
@@ -17,6 +17,7 @@ const TEMPORARY: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/var/run", "/dev"];
 const SYSTEM_MOUNTS: [&str; 8] = ["/", "/boot", "/etc", "/home", "/root", "/usr", "/var", "/var/lib"];
 /// The local backups use at most a tenth of the space that would be free without them.
 const SHARE_OF_FREE_SPACE: u64 = 10;
+const MAX_ERROR_BYTES: usize = 200;
 
 /// How long the files in a directory last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,12 +31,12 @@ pub enum Durability {
 }
 
 impl Durability {
-    /// Needs no machine.
+    /// Decides by the path alone, so it needs no machine.
     pub fn is_always_temporary(directory: &str) -> bool {
         TEMPORARY.iter().any(|it| Path::new(directory).starts_with(it))
     }
 
-    /// Prints what [`Durability::parse`] reads, and fails if the directory does not exist.
+    /// A shell script that prints what [`Durability::parse`] reads, and fails if the directory does not exist.
     pub fn script(directory: &str) -> String {
         format!("cd {} && pwd -P && findmnt -nr -o FSTYPE,TARGET -T .", shell_quote(directory))
     }
@@ -54,7 +55,7 @@ impl Durability {
         })
     }
 
-    /// That of a directory on this machine.
+    /// The durability of a directory on this machine.
     pub async fn of(directory: &str) -> Result<Self, Error> {
         if Self::is_always_temporary(directory) {
             return Ok(Self::Temporary);
@@ -64,7 +65,7 @@ impl Durability {
         let output = tokio::process::Command::new("sh").args(["-c", &Self::script(directory)]).output().await;
         let output = output.map_err(&failed)?;
         Self::parse(&String::from_utf8_lossy(&output.stdout))
-            .ok_or_else(|| failed(std::io::Error::other(kit::process::tail(&output.stderr, 200))))
+            .ok_or_else(|| failed(std::io::Error::other(kit::process::tail(&output.stderr, MAX_ERROR_BYTES))))
     }
 }
 
@@ -81,7 +82,7 @@ pub async fn limit_size(own: &BackupName) -> Result<(), Error> {
     store.remove_unfinished(|_| true).await?;
     let mut backups = store.list(&own.cluster).await?;
     backups.retain(|it| it.shares_history_with(own));
-    let size = |it: &BackupName| directory.join(it.to_string()).metadata().map_or(0, |it| it.len());
+    let size = |name: &BackupName| directory.join(name.to_string()).metadata().map_or(0, |file| file.len());
     let sizes = Vec::from_iter(backups.iter().map(size));
     let space = rustix::fs::statvfs(directory).map_err(|it| cannot_use(directory)(it.into()))?;
     for name in &backups[..excess(&sizes, space.f_bavail.saturating_mul(space.f_frsize))] {
@@ -90,7 +91,7 @@ pub async fn limit_size(own: &BackupName) -> Result<(), Error> {
     Ok(())
 }
 
-/// How many of the backups with these sizes, the oldest first, have to go. The latest always stays.
+/// How many of the backups with these sizes, the oldest first, have to be removed. The latest is always retained.
 fn excess(sizes: &[u64], free_bytes: u64) -> usize {
     let mut used: u64 = sizes.iter().sum();
     let budget = free_bytes.saturating_add(used) / SHARE_OF_FREE_SPACE;

@@ -18,11 +18,11 @@ const SECONDS_PER_DAY: i64 = 86_400;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName {
     pub cluster: String,
-    /// Tells a cluster from an earlier one with the same name.
+    /// Distinguishes a cluster from an earlier cluster with the same name.
     pub key_id: String,
-    /// Tells a cluster from its restored copies. See [`crate::history`].
+    /// Distinguishes a cluster from its restored copies. See [`crate::history`].
     pub history: String,
-    /// Above that of every earlier backup of the history. It is 0 in the names of 0.5.0, which have only their time.
+    /// Higher than in every earlier backup of the history. It is 0 in the names of 0.5.0, which have only their time.
     pub sequence: u64,
     /// By the machine's wall clock.
     pub at: Timestamp,
@@ -41,9 +41,9 @@ impl fmt::Display for BackupName {
 /// Sorts the oldest first, and keeps each history together. Only the order of the histories depends on a clock.
 pub fn sort(all: &mut [BackupName]) {
     all.sort();
-    let history = |it: &BackupName| (it.key_id.clone(), it.history.clone());
-    let latest = BTreeMap::from_iter(all.iter().map(|it| (history(it), it.at)));
-    all.sort_by_cached_key(|it| latest[&history(it)]);
+    let history = |name: &BackupName| (name.key_id.clone(), name.history.clone());
+    let latest = BTreeMap::from_iter(all.iter().map(|name| (history(name), name.at)));
+    all.sort_by_cached_key(|name| latest[&history(name)]);
 }
 
 impl BackupName {
@@ -90,17 +90,18 @@ impl BackupName {
         self.at.as_second().div_euclid(SECONDS_PER_DAY)
     }
 
-    /// What may go now that this backup has been verified. `all` is [sorted](sort).
+    /// The backups that may be removed now that this backup has been verified. `all` is [sorted](sort).
     ///
-    /// Only earlier backups go, so two leaders cannot remove each other's. Only days with a backup count, so neither an outage nor a
-    /// wrong clock expires the history.
+    /// Only earlier backups expire, so two leaders cannot remove each other's backups. Only days with a backup count, so neither an
+    /// outage nor a wrong clock expires the history.
     pub(crate) fn supersedes<'a>(&self, all: &'a [Self], keep: u32, keep_days: u32) -> Vec<&'a Self> {
         let mut days = BTreeSet::from([self.day()]);
         let mut expired = Vec::new();
-        for (newer, it) in (1..).zip(all.iter().rev().filter(|it| it.precedes(self))) {
-            let is_daily = days.insert(it.day()) && days.len() <= keep_days as usize;
+        let earlier = all.iter().rev().filter(|name| name.precedes(self));
+        for (newer, name) in (1..).zip(earlier) {
+            let is_daily = days.insert(name.day()) && days.len() <= keep_days as usize;
             if newer >= keep && !is_daily {
-                expired.push(it);
+                expired.push(name);
             }
         }
         expired

@@ -25,7 +25,7 @@ pub type AccessKey = [String; 2];
 
 pub enum Store {
     Directory(PathBuf),
-    /// With the prefix of the keys.
+    /// The bucket, and the prefix of its keys.
     #[cfg(feature = "s3")]
     Bucket(Box<bucket::Bucket>, String),
 }
@@ -40,10 +40,10 @@ pub fn read_file(path: PathBuf) -> Chunks<'static> {
 pub fn output_of(command: &mut Command, what: &'static str) -> Result<Chunks<'static>, Error> {
     let failed = move |source: Box<dyn std::error::Error + Send + Sync>| Error::Producer { what, source };
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(|it| failed(it.into()))?;
+    let mut child = command.spawn().map_err(|error| failed(error.into()))?;
     let data = chunks_of(child.stdout.take().expect("the output is piped"));
     let end = async move {
-        let output = child.wait_with_output().await.map_err(|it| failed(it.into()))?;
+        let output = child.wait_with_output().await.map_err(|error| failed(error.into()))?;
         match output.status.success() {
             true => Ok(Vec::new()),
             false => Err(failed(kit::process::tail(&output.stderr, MAX_ERROR_BYTES).into())),
@@ -52,7 +52,7 @@ pub fn output_of(command: &mut Command, what: &'static str) -> Result<Chunks<'st
     Ok(data.chain(stream::once(end)).boxed_local())
 }
 
-/// Writes all of it, or nothing. The directory is not created, because a missing one may be a file system that is not mounted.
+/// Writes the whole file, or nothing. The directory is not created, because a missing directory may be a file system that is not mounted.
 pub async fn write_file(path: &Path, mut chunks: Chunks<'_>, min_free_bytes: u64) -> Result<(), Error> {
     let directory = path.with_file_name("");
     let failed = &cannot_use(&directory);
@@ -60,8 +60,9 @@ pub async fn write_file(path: &Path, mut chunks: Chunks<'_>, min_free_bytes: u64
     // The service runs as root, and the directory's owner has to restore. A network file system may refuse this.
     _ = directory.metadata().and_then(|it| fchown(new.file(), Some(it.uid()), None));
     while let Some(chunk) = chunks.try_next().await? {
-        if rustix::fs::fstatvfs(new.file())
-            .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < min_free_bytes)
+        if let Ok(disk) = rustix::fs::fstatvfs(new.file())
+            && disk.f_blocks > 0
+            && disk.f_bavail.saturating_mul(disk.f_frsize) < min_free_bytes
         {
             return Err(Error::DiskFull { directory: directory.clone(), min_free_bytes });
         }
@@ -73,7 +74,7 @@ pub async fn write_file(path: &Path, mut chunks: Chunks<'_>, min_free_bytes: u64
 fn files_in(directory: &Path) -> Result<Vec<String>, Error> {
     let entries = std::fs::read_dir(directory).map_err(cannot_use(directory))?;
     entries
-        .map(|it| Ok(it.map_err(cannot_use(directory))?.file_name().to_string_lossy().into_owned()))
+        .map(|entry| Ok(entry.map_err(cannot_use(directory))?.file_name().to_string_lossy().into_owned()))
         .collect()
 }
 
@@ -107,9 +108,8 @@ impl Store {
                 keys.iter().filter_map(|it| it.strip_prefix(prefix)).map(str::to_owned).collect()
             }
         };
-        let mut all = Vec::from_iter(
-            names.iter().filter_map(|it| BackupName::parse(it)).filter(|it| it.cluster == cluster),
-        );
+        let parsed = names.iter().filter_map(|text| BackupName::parse(text));
+        let mut all = Vec::from_iter(parsed.filter(|name| name.cluster == cluster));
         names::sort(&mut all);
         Ok(all)
     }
@@ -129,10 +129,11 @@ impl Store {
             Self::Directory(path) => write_file(&path.join(name.to_string()), chunks, MIN_FREE_BYTES).await,
             #[cfg(feature = "s3")]
             Self::Bucket(bucket, prefix) => {
-                let mut of_source = None;
-                let chunks = chunks.map_err(|it| spi::Error::internal(of_source.insert(it).to_string()));
+                let mut source_error = None;
+                let chunks =
+                    chunks.map_err(|error| spi::Error::internal(source_error.insert(error).to_string()));
                 let result = bucket.upload_stream(&format!("{prefix}{name}"), chunks).await;
-                result.map_err(|it| of_source.unwrap_or_else(|| Error::Bucket(it)))
+                result.map_err(|error| source_error.unwrap_or(Error::Bucket(error)))
             }
         }
     }
@@ -157,7 +158,7 @@ impl Store {
         self.remove_unfinished(|it| it.cluster == cluster).await
     }
 
-    /// Removes what interrupted backups have left.
+    /// Removes the partial files or uploads of interrupted backups.
     pub(crate) async fn remove_unfinished(&self, selects: impl Fn(&BackupName) -> bool) -> Result<(), Error> {
         let is_selected =
             |name: Option<&str>| name.and_then(BackupName::parse).is_some_and(|it| selects(&it));
@@ -190,7 +191,7 @@ pub async fn save(
     sealed: Chunks<'_>,
 ) -> Result<Saved, Error> {
     let mut bytes = 0;
-    store.write(name, sealed.inspect_ok(|it| bytes += it.len() as u64).boxed_local()).await?;
+    store.write(name, sealed.inspect_ok(|chunk| bytes += chunk.len() as u64).boxed_local()).await?;
     if let Err(error) = async { Sealed::read(store.read(name)).await?.verify(key).await }.await
         && !is_left_out(Protection::BackupReadBack)
     {

@@ -35,7 +35,7 @@ fn state() -> Vec<u8> {
     .into()
 }
 
-/// As 0.5.0 has named it.
+/// A name in the format of 0.5.0.
 fn name(second: i64, key_id: &str) -> BackupName {
     BackupName {
         at: jiff::Timestamp::from_second(second).unwrap(),
@@ -52,7 +52,8 @@ async fn verify(file: &[u8], key: &Key) -> Result<u64, Error> {
 
 #[tokio::test]
 async fn a_snapshot_of_several_frames_is_read_back_whole() {
-    let (key, snapshot) = (Key::draw(), b"planted".repeat(400_000));
+    let key = Key::draw();
+    let snapshot = b"planted".repeat(400_000);
     let file = seal(&key, state(), chunks(&snapshot, 2_000_000)).try_concat().await.unwrap();
     assert!(!file[..9999].windows(7).any(|it| it == b"planted"));
     assert_eq!(verify(&file, &key).await.unwrap(), snapshot.len() as u64);
@@ -144,7 +145,7 @@ async fn each_cluster_keeps_its_last_good_backup_despite_failures_copies_and_wro
 struct Simulated {
     managers: Backup,
     site: Site,
-    /// What this account has written, in that order.
+    /// The backups that this account has written, the oldest first.
     written: Vec<BackupName>,
 }
 
@@ -161,11 +162,11 @@ impl Simulated {
 /// Three accounts share one storage, and restore each other's backups. Returns the first violation.
 async fn simulate_retention() -> Result<(), &'static str> {
     for seed in 0..8 {
-        let mut chance = rand::rngs::StdRng::seed_from_u64(seed);
+        let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
         let directory = tempfile::tempdir().unwrap();
         let store = Store::Directory(directory.path().into());
         let key = Key::draw();
-        let spec = spec(chance.random_range(1..4));
+        let spec = spec(rng.random_range(1..4));
         let namesake = name(0, "aa");
         let of_earlier_release = name(99 * HOUR, &key.id());
         let mut original = Backup::decode(state().into()).unwrap();
@@ -175,29 +176,29 @@ async fn simulate_retention() -> Result<(), &'static str> {
             site,
             written: Vec::new(),
         });
-        for it in [&namesake, &of_earlier_release] {
-            store.write(it, seal(&key, original.encode().into(), chunks(b"old", 9))).await.unwrap();
+        for old in [&namesake, &of_earlier_release] {
+            store.write(old, seal(&key, original.encode().into(), chunks(b"old", 9))).await.unwrap();
         }
         clusters[0].written.push(of_earlier_release);
         for round in 2..40 {
             let before = store.list("my-prod").await.unwrap();
-            let index = chance.random_range(0..clusters.len());
+            let index = rng.random_range(0..clusters.len());
             let cluster = &mut clusters[index];
-            let restores = cluster.site.is_empty() || chance.random_ratio(1, 6);
+            let restores = cluster.site.is_empty() || rng.random_ratio(1, 6);
             if restores {
                 let own = Vec::from_iter(before.iter().filter(|it| **it != namesake));
-                let chosen = own[chance.random_range(0..own.len())];
+                let chosen = own[rng.random_range(0..own.len())];
                 let backup = Sealed::read(store.read(chosen)).await.unwrap().state(&key).await.unwrap();
                 cluster.restore(backup, round, &before);
             }
             let state = &mut cluster.managers.state;
             let history = History::of(state);
-            let wrong_clock = name(chance.random_range(0..99 * HOUR), &key.id());
+            let wrong_clock = name(rng.random_range(0..99 * HOUR), &key.id());
             let new =
                 BackupName { sequence: history.next_sequence(state), history: history.id, ..wrong_clock }
                     .after(&before);
             let encoded = Vec::from(cluster.managers.encode());
-            let fault = if restores { 2 } else { chance.random_range(0..3) };
+            let fault = if restores { 2 } else { rng.random_range(0..3) };
             let sealed = match fault {
                 0 => seal(&key, encoded, chunks(b"data", 2)).take(3).boxed_local(),
                 1 => seal(
@@ -215,7 +216,8 @@ async fn simulate_retention() -> Result<(), &'static str> {
             if fault != 2 && after != before {
                 return Err("a failed backup has changed the stored ones");
             }
-            assert_eq!((is_saved, directory.path().read_dir().unwrap().count()), (fault == 2, after.len()));
+            assert_eq!(is_saved, fault == 2);
+            assert_eq!(directory.path().read_dir().unwrap().count(), after.len());
             if !is_saved {
                 continue;
             }
@@ -228,8 +230,8 @@ async fn simulate_retention() -> Result<(), &'static str> {
             let remaining = after.iter().rev().filter(is_of_history);
             let latest = cluster.written.iter().rev().filter(is_of_history).take(spec.keep as usize);
             assert!(remaining.eq(latest), "seed {seed}: {after:?}");
-            for (other, it) in clusters.iter().enumerate() {
-                let is_claimed = has_run_at(&clusters[index].managers.state, &it.site);
+            for (other, account) in clusters.iter().enumerate() {
+                let is_claimed = has_run_at(&clusters[index].managers.state, &account.site);
                 assert_eq!(is_claimed, other == index, "seed {seed}: a plain restore in account {other}");
             }
         }
