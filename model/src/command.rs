@@ -1,6 +1,5 @@
 //! What is written to the log: proposals, each of which changes the replicated state.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::access::secret::SecretName;

@@ -18,6 +18,8 @@ pub mod objects;
 mod planner;
 pub mod state;
 pub mod terraform;
+#[cfg(test)]
+mod test_ids;
 
 pub use access::Role;
 pub use access::{redaction, secret};

@@ -167,14 +167,6 @@ impl InstanceRef {
     }
 }
 
-/// Of the plugin that most tests have.
-#[cfg(test)]
-impl From<&str> for InstanceRef {
-    fn from(id: &str) -> Self {
-        Self::new(&"simulator/compute".into(), &id.into())
-    }
-}
-
 /// Its id alone, as people read it.
 impl fmt::Display for InstanceRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -78,17 +78,18 @@ impl FromIterator<(InstanceRef, Timestamp)> for Destroyed {
 mod tests {
     use super::*;
     use crate::limits::LONGEST_CALL;
+    use crate::test_ids::instance_ref;
     use crate::time::Millis;
 
     #[test]
     fn what_was_destroyed_last_is_remembered_whatever_a_clock_says() {
-        let of = |id: String| InstanceRef::from(id.as_str());
+        let of = |id: String| instance_ref(id.as_str());
         let count = DESTROYED_KEPT as u64 + 10;
         let mut destroyed: Destroyed = (0..count).map(|n| (of(format!("i{n:05}")), Timestamp(n))).collect();
         // By its own clock this leader took over hours later.
         destroyed.forget(Timestamp(count) + Millis::seconds(36_000));
         assert_eq!(destroyed.iter().count(), DESTROYED_KEPT);
-        assert!(destroyed.get(&"i01009".into()).is_some(), "the latest are kept");
+        assert!(destroyed.get(&instance_ref("i01009")).is_some(), "the latest are kept");
         // And of more, those that may still be listed.
         for n in 0..count {
             destroyed.insert(of(format!("j{n:05}")), Timestamp(count + n));

@@ -16,6 +16,7 @@ use crate::group::spec::{GroupSpec, Template, Updating};
 use crate::ids::{IntentId, LogIndex, RequestId, Slot, Term};
 use crate::limits::{ANSWERS_KEPT, MOST_OPEN};
 use crate::part::{Opaque, Part};
+use crate::test_ids::instance_ref;
 use crate::time::Millis;
 use crate::{Actor, Allocation, Refusal};
 
@@ -150,7 +151,7 @@ fn a_deposed_leaders_round_changes_nothing() {
     machine.commit(spec("web", Allocation::Size(1)));
     machine.term = 2;
     let before = machine.state.groups.clone();
-    let gone = Fact::Gone { slot: Slot::Ordinal(0), instance: "i0".into() };
+    let gone = Fact::Gone { slot: Slot::Ordinal(0), instance: instance_ref("i0") };
     let late = Report { term: Term(1), ..machine.report().with_facts([gone]).with_claims([provision(0)]) };
     let answer = machine.apply(Change::Report(late));
     assert_eq!(answer, Answer::Admitted(vec![Admission::Denied(Denial::OtherTerm)]));

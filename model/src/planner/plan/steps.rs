@@ -248,6 +248,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_ids::instance_ref;
 
     /// Every mixture of short and long ids: what is kept fits, nothing is skipped, and something always goes on.
     #[test]
@@ -257,7 +258,7 @@ mod tests {
         {
             let id = |n: usize| {
                 let length = if n.is_multiple_of(every) { long } else { short };
-                InstanceRef::from(format!("{n:04}{}", "x".repeat(length)).as_str())
+                instance_ref(format!("{n:04}{}", "x".repeat(length)).as_str())
             };
             let all: Vec<_> = (0..count).map(|n| (Slot::Ordinal(n as u32), id(n))).collect();
             let mut plan = Plan { gone: all.clone(), ready: all.clone(), ..Plan::default() };

@@ -41,6 +41,7 @@ use crate::planner::awake::checked;
 use crate::planner::observed::{Description, HealthSample, InstanceState, Seen, Trouble, View};
 use crate::plugin::{Guarantees, PluginClass};
 use crate::state::{Member, Occupied, State, Verdict};
+use crate::test_ids::instance_ref;
 use crate::{
     Actor, GroupId, Health, InstanceId, IntentId, LogicalId, Millis, ObjectKey, Outcome, PluginName,
     Revision, Slot, Term, Timestamp, tags,
@@ -223,7 +224,7 @@ impl Story {
             .provider
             .iter()
             .map(|(id, _, health)| {
-                (InstanceRef::from(id.as_str()), HealthSample::after(None, *health, String::new(), now))
+                (instance_ref(id.as_str()), HealthSample::after(None, *health, String::new(), now))
             })
             .collect();
     }

@@ -65,7 +65,7 @@ fn a_label_that_was_refused_is_tried_again_after_a_pause() {
     ));
     let until = story.now + Millis(2000);
     story.observed.held_off.insert(
-        "seed".into(),
+        instance_ref("seed"),
         Backoff {
             since: story.now,
             failures: 1,
@@ -179,7 +179,7 @@ fn strays_are_destroyed_when_an_operator_says_so_and_only_those() {
     let (at, message) = (story.now + Millis::seconds(20), "busy".to_owned());
     for name in ["s1", "s3"] {
         story.observed.held_off.insert(
-            name.into(),
+            instance_ref(name),
             Backoff {
                 since: story.now,
                 failures: 1,
@@ -244,7 +244,7 @@ fn strays_of_other_clusters_and_of_members_that_another_plugin_lists_are_left_al
     made_by_another(&mut story, "theirs");
     let mut story = story.settles();
     story.look();
-    assert_eq!(story.plan().strays, [InstanceRef::from("theirs")]);
+    assert_eq!(story.plan().strays, [instance_ref("theirs")]);
     let named = word(&story, &["theirs"], StrayFate::Destroyed);
     assert_eq!(named, Err(NoStray::AnotherClusters("theirs".into())));
     let all = word(&story, &[], StrayFate::Destroyed);

@@ -36,7 +36,7 @@ fn operate(story: &mut Story, chance: Chance<'_>) {
 /// Something happens to one instance.
 fn befall(story: &mut Story, chance: Chance<'_>) {
     let at = chance(story.provider.len() as u64) as usize;
-    let instance = InstanceRef::from(story.provider[at].0.as_str());
+    let instance = instance_ref(story.provider[at].0.as_str());
     match chance(7) {
         0 => drop(story.provider.remove(at)),
         1 | 2 => {

@@ -131,7 +131,7 @@ fn what_a_late_first_attempt_made_too_much_is_destroyed_and_nothing_else() {
     let story = story.settles();
     let left: Vec<_> = story.provider.iter().map(|(id, ..)| id.as_str()).collect();
     assert_eq!(left, ["i001", "stray"]);
-    assert_eq!(story.plan().strays, [InstanceRef::from("stray")]);
+    assert_eq!(story.plan().strays, [instance_ref("stray")]);
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn a_provider_that_eats_what_it_is_given_is_not_fed_for_ever() {
     for _ in 0..most {
         let claims = vec![Claim::provision(Slot::Ordinal(0))];
         let held = story.held_by(&Slot::Ordinal(0)).map(|it| it.instance.clone());
-        let instance = held.unwrap_or_else(|| "x".into());
+        let instance = held.unwrap_or_else(|| instance_ref("x"));
         let gone = [Fact::Gone { slot: Slot::Ordinal(0), instance }];
         story.apply(Change::Report(
             Report::new(ObjectKey::group(&web()), Revision(1), TERM).with_facts(gone).with_claims(claims),
@@ -223,7 +223,7 @@ fn a_provider_that_eats_what_it_is_given_is_not_fed_for_ever() {
         }
     }
     let claims = vec![Claim::provision(Slot::Ordinal(9))];
-    let gone = [Fact::Gone { slot: Slot::Ordinal(1), instance: "i002".into() }];
+    let gone = [Fact::Gone { slot: Slot::Ordinal(1), instance: instance_ref("i002") }];
     let answer = story.apply(Change::Report(
         Report::new(ObjectKey::group(&web()), Revision(1), TERM).with_facts(gone).with_claims(claims),
     ));
@@ -339,7 +339,7 @@ fn what_this_cluster_cannot_have_made_is_reported_and_left() {
         story.plan().anomalies,
         [Anomaly::UnknownIntent { instance: "other".into(), token: to_come.to_string() }]
     );
-    assert_eq!(story.plan().strays, [InstanceRef::from("other")]);
+    assert_eq!(story.plan().strays, [instance_ref("other")]);
 }
 
 #[test]
@@ -357,7 +357,7 @@ fn two_instances_with_one_token_are_reported_and_left() {
     let instances = ["duplicate".into(), "i001".into()];
     assert_eq!(plan.anomalies, [Anomaly::SharedToken { intent, instances }]);
     assert!(plan.actions.is_empty(), "{plan:?}");
-    assert_eq!(plan.strays, [InstanceRef::from("duplicate")]);
+    assert_eq!(plan.strays, [instance_ref("duplicate")]);
 }
 
 /// A pet, and a second instance of it.
@@ -392,7 +392,7 @@ fn a_second_instance_of_a_pet_that_a_manager_runs_on_is_left() {
     story.apply(Change::Join { manager: manager.clone(), token: None });
     story.look();
     let plan = story.plan();
-    assert!(plan.actions.is_empty() && plan.strays == [InstanceRef::from("host")], "{plan:?}");
+    assert!(plan.actions.is_empty() && plan.strays == [instance_ref("host")], "{plan:?}");
     // Another manager runs there now, or the first one's successor: one record is enough.
     let successor = Manager { name: "m2".into(), address: "m2:1".into(), storage: "d2".into(), ..manager };
     story.apply(Change::Join { manager: successor, token: None });
@@ -407,7 +407,7 @@ fn the_end_of_a_stray_that_was_refused_is_asked_for_again_after_a_pause() {
     assert_eq!(story.told(), ["destroy duplicate: terminate"]);
     let until = story.now + Millis(500);
     story.observed.held_off.insert(
-        "duplicate".into(),
+        instance_ref("duplicate"),
         Backoff {
             since: story.now,
             failures: 1,

@@ -125,7 +125,7 @@ fn a_second_instance_of_a_pet_is_reported_and_never_destroyed() {
     let left: Vec<_> = story.provider.iter().map(|(id, ..)| id.as_str()).collect();
     assert_eq!(left, ["i001", "z-foreign", "z-twin"]);
     let plan = story.plan();
-    assert_eq!(plan.strays, ["z-foreign".into(), "z-twin".into()]);
+    assert_eq!(plan.strays, [instance_ref("z-foreign"), instance_ref("z-twin")]);
     assert!(
         matches!(&plan.anomalies[..], [Anomaly::SecondOfName { instance, .. }] if instance.as_str() == "z-twin")
     );

@@ -404,7 +404,7 @@ fn a_member_that_was_never_ready_makes_way_if_the_flavor_refuses_a_creation_but_
 #[test]
 fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
     let key = ObjectKey::group(&web());
-    let order = |order| Change::Member(MemberOrder { group: web(), instance: "i001".into(), order });
+    let order = |order| Change::Member(MemberOrder { group: web(), instance: instance_ref("i001"), order });
     let (three, one) = (Allocation::Size(3), Allocation::LogicalIds(vec!["a".into()]));
     let declare = |version, ids: &[&str]| {
         let allocation = Allocation::LogicalIds(ids.iter().copied().map(LogicalId::from).collect());
@@ -517,7 +517,7 @@ fn a_dead_voter_waits_for_the_replacement_of_another_only_without_a_majority() {
             tags.insert(tags::QUORUM.into(), is_quorum.to_string());
         }
         let order = Order::Replace;
-        story.apply(Change::Member(MemberOrder { group: web(), instance: "i001".into(), order }));
+        story.apply(Change::Member(MemberOrder { group: web(), instance: instance_ref("i001"), order }));
         story.step();
         story.provider[3].2 = Health::Unknown;
         let (since, mut samples) = (story.now, Vec::new());

@@ -293,7 +293,7 @@ fn who_comes_back_after_it_was_replaced_is_reported_and_never_destroyed() {
     let mut story = story.settles();
     story.provider.push(one.clone());
     assert!(told_for(&mut story, Millis::seconds(60)).is_empty());
-    assert_eq!(story.plan().strays, [InstanceRef::from(one.0.as_str())]);
+    assert_eq!(story.plan().strays, [instance_ref(one.0.as_str())]);
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn a_member_that_is_listed_as_failed_during_its_restart_has_not_failed() {
     story.states.insert("i001".into(), state);
     story.look();
     assert_eq!(story.plan().failed.len(), 1);
-    story.observed.restarting = Some("i001".into());
+    story.observed.restarting = Some(instance_ref("i001"));
     assert!(story.plan().failed.is_empty());
 }
 

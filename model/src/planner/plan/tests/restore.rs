@@ -47,7 +47,7 @@ fn of_two_that_hold_a_name_since_a_backup_nobody_is_destroyed_by_itself() {
     story.provider.push(("since".into(), tags, Health::Healthy));
     story.look();
     let plan = story.plan();
-    assert!(plan.actions.is_empty() && plan.strays == [InstanceRef::from("since")], "{plan:?}");
+    assert!(plan.actions.is_empty() && plan.strays == [instance_ref("since")], "{plan:?}");
     assert!(matches!(&plan.anomalies[..], [Anomaly::SecondOfName { .. }]), "it is reported: {plan:?}");
 }
 

@@ -26,7 +26,7 @@ fn a_healthy_answer_without_a_later_listing_destroys_nothing() {
     let mut story = Story::of(3).settles().wants("v2", Allocation::Size(3));
     story.step();
     let sample = HealthSample::after(None, Health::Healthy, String::new(), story.now);
-    story.observed.health.insert("i004".into(), sample);
+    story.observed.health.insert(instance_ref("i004"), sample);
     let plan = story.plan();
     assert!(plan.ready.is_empty() && plan.actions.is_empty(), "{plan:?}");
     story.look();
