@@ -169,11 +169,14 @@ fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Fail
 /// A change that passes every check on a cloud, and with which the pool's new machines fail late in their boot.
 pub(super) fn with_bad_change(file: &ClusterFile, pool: &NodePool) -> Value {
     let mut properties = file.properties.clone();
-    let path = match file.cluster.is_kubernetes() {
-        true => ["Flavor", "Install", "ContainerdVersion"],
-        false => ["Flavor", "Engine", "Version"],
-    };
-    *field(pool_in(&mut properties, pool), &path) = json!("99.0");
+    let flavor = field(pool_in(&mut properties, pool), &["Flavor"]);
+    if file.cluster.is_kubernetes() {
+        *field(flavor, &["Install", "ContainerdVersion"]) = json!("99.0");
+        // The flavor refuses both fields together. Null also removes a runtime that the file sets for the whole cluster.
+        *field(flavor, &["Install", "Runtime"]) = Value::Null;
+    } else {
+        *field(flavor, &["Engine", "Version"]) = json!("99.0");
+    }
     properties
 }
 
@@ -190,6 +193,29 @@ pub(super) fn with_short_deadline(file: &ClusterFile, pool: &NodePool) -> Value 
 mod tests {
     use super::*;
 
+    fn read(properties: &Value) -> ClusterFile {
+        let texts = [("f".to_owned(), text("original", properties).into())];
+        Declared::in_texts(&texts, &Reading::default()).unwrap().cluster().unwrap().unwrap()
+    }
+
+    #[test]
+    fn the_bad_change_removes_a_runtime_that_would_get_it_refused() {
+        let install = json!({"install": {"runtime": {"Containerd": "2.1.9", "Runc": "1.3.0"}}});
+        for (of_cluster, of_pool) in [(&install, &json!({})), (&json!({}), &install)] {
+            let file = read(&json!({
+                "Kubernetes": {"Version": "1.34.3", "Properties": of_cluster},
+                "Provider": {"Plugin": "digitalocean"},
+                "Workers": {"a": {"Size": 1, "Flavor": of_pool}},
+                "Access": {"SSHKey": "key.pub"},
+            }));
+            let changed = read(&with_bad_change(&file, &file.cluster.workers[0])).cluster;
+            let written =
+                |name| cluster_expand::release::written_install(&changed, &changed.workers[0], name);
+            assert_eq!(written("ContainerdVersion"), Some(&json!("99.0")));
+            assert_eq!(written("Runtime"), Some(&Value::Null));
+        }
+    }
+
     #[test]
     fn the_copy_has_nothing_of_the_original_in_any_spelling() {
         let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
@@ -203,11 +229,7 @@ mod tests {
             "NOTIFICATIONS": {"original": {"URL": "https://example.com"}},
             "Access": {"SSHKey": key},
         });
-        let declared = Declared::in_texts(
-            &[("f".to_owned(), text("original", &properties).into())],
-            &Reading::default(),
-        );
-        let copy = of(&declared.unwrap().cluster().unwrap().unwrap(), None, false).unwrap();
+        let copy = of(&read(&properties), None, false).unwrap();
         assert!(!text(&copy.name, &copy.properties).contains("original"), "{}", copy.properties);
         assert_eq!(Vec::from_iter(copy.cluster.pools().map(|it| it.size.max())), [3, 2, 0]);
         assert_eq!(copy.cluster.workers[1].healing["Replace"], false);
