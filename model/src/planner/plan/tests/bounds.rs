@@ -8,7 +8,7 @@ use crate::group::intent::Reason;
 use crate::group::report::{Claim, Report};
 use crate::limits::LONGEST_CALL;
 use crate::planner::observed::Backoff;
-use crate::{Health, InstanceId, InstanceRef, IntentId, Millis, ObjectKey, Outcome, Revision, Slot};
+use crate::{Health, InstanceId, IntentId, Millis, ObjectKey, Outcome, Revision, Slot};
 
 fn set(story: &mut Story, key: &str, value: &str) -> Answer {
     story.apply(Change::SetVariable { key: key.into(), value: value.into() })

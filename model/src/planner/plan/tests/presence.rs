@@ -1,9 +1,9 @@
 //! Members that lose their tags, stop, are missing for a while or come back, and instances that are half made.
 
 use super::*;
+use crate::RunStatus;
 use crate::limits::{NAMED_GONE, UNPROMISED_LAG};
 use crate::planner::observed::Unsure;
-use crate::{InstanceRef, RunStatus};
 
 fn pets() -> Story {
     Story::new(spec("v1", Allocation::LogicalIds(vec!["a".into(), "b".into(), "c".into()]))).settles()
