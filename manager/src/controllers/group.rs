@@ -505,10 +505,10 @@ impl<W: World> Reconciler<W> {
                 false
             }
             Err(error) => {
-                if let raft::Error::TooLarge { .. } = error {
+                if let raft::Error::TooLarge { .. } | raft::Error::LevelTooLow { .. } = error {
                     tracing::error!(
                         group = %self.id, %error,
-                        "the group's progress report is too large for the Raft log (a bug)"
+                        "the Raft log cannot take the group's progress report (a bug)"
                     );
                 }
                 tracing::debug!(
