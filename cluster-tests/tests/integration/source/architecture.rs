@@ -103,7 +103,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Every plugin.
 const PLUGIN: &str = "infrakit-{instance,flavor,data,balancer}-*";
 
-/// The plugins that may also import `model`: three read a cluster's spec for their blueprint, and `terraform` reads group specs.
+/// The plugins that may also import `model`: three need a cluster's spec for their blueprint or its tests, and `terraform` reads group specs.
 const PLUGINS_WITH_MODEL: [&str; 4] = [
     "infrakit-instance-aws",
     "infrakit-instance-docker",
