@@ -56,7 +56,7 @@ impl GroupFile {
 
     /// The argument, if it looks like the name of a group and no such file exists.
     fn mistaken_name(&self) -> Option<&str> {
-        self.path.to_str().filter(|word| *word != "-" && !word.contains(['.', '/']) && !self.path.exists())
+        self.path.to_str().filter(|word| *word != "-" && !word.contains(['.', '/']) && !self.path.is_file())
     }
 }
 
