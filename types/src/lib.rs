@@ -1,5 +1,5 @@
 //! What a plugin may know: values, and functions of values. Nothing here depends on a group's spec, the replicated state or the
-//! planner, so a change to those recompiles no plugin.
+//! planner, so a change to those recompiles only the plugins that use `model` or `blueprint`.
 //!
 //! The state machine uses this crate, which is therefore as pure as `model`: it does no I/O, reads no clock and draws no random
 //! number, and its collections keep an order.
