@@ -95,10 +95,22 @@ def test_fixed_fields_hold(operator):
     provider = operator.properties["Provider"]
     operator.refuses({"Swarm": {"AddressPool": "10.64.0.0/12"}}, "Swarm.AddressPool cannot change")
     operator.refuses({"Swarm": {"Properties": {"AddressPool": "10.64.0.0/12"}}}, "Swarm.AddressPool cannot change")
-    operator.refuses({"Provider": provider | {"Network": "10.8.0.0/16"}}, "Provider.Network cannot change")
     operator.refuses({"Provider": provider | {"Plugin": "digitalocean"}}, "Provider.Plugin cannot change")
     operator.refuses(KUBERNETES, "the orchestrator cannot change")
     assert "already run cluster/prod" in operator.post(operator.render({}, "other"))
+
+
+def test_the_network_is_fixed_without_a_firewall_on_the_machines(operator):
+    operator.resolved = {"Layout": "1"}
+    operator.create()
+    operator.refuses({"Provider": operator.properties["Provider"] | {"Network": "10.8.0.0/16"}}, "Provider.Network cannot change")
+
+
+def test_a_new_network_must_reach_the_firewalls_on_the_machines(operator):
+    operator.create()
+    changed = {"Provider": operator.properties["Provider"] | {"Network": "10.8.0.0/16"}}
+    operator.refuses(changed, "the firewalls of the running machines need the new addresses", ["api"])
+    assert operator.change("file", changed) is None
 
 
 def test_managers_that_have_lost_their_cluster_name_a_way_back(operator):
