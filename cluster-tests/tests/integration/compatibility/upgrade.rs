@@ -129,7 +129,8 @@ impl Upgrade {
 
     async fn start(&mut self, i: usize, program: &Path, version: &str) {
         self.deployment.start_manager(i, program, &[]);
-        let status = format!("-H 127.0.0.1:{} status", self.deployment.ports[i].api);
+        let host = self.deployment.cli.hosts.split(',').nth(i).expect("each manager has an address");
+        let status = format!("-H {host} status");
         until("it serves", async || self.deployment.cli.run(&status).status.success().then_some(())).await;
         let is_back = |it: &serde_json::Value| it["name"] == format!("m{i}") && it["version"] == version;
         until("it reports its version", async || self.deployment.nodes().iter().any(is_back).then_some(()))
@@ -196,7 +197,11 @@ impl Upgrade {
 async fn upgrade_from(version: &str, level: u64) {
     let old = released(version);
     let new = program();
-    let deployment = deploy(&old).await;
+    let mut deployment = deploy(&old).await;
+    // A client before 0.4.0 does not find an upgraded manager's socket by the manager's address.
+    if level < 3 {
+        deployment.cli.hosts = [0, 1, 2].map(|i| deployment.path(&format!("m{i}/manager.sock"))).join(",");
+    }
     let writer = Writer::start(deployment.cli.clone());
     let mut upgrade = Upgrade { deployment, writer, size: 2 };
 
