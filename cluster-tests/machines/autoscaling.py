@@ -1,4 +1,4 @@
-"""The trials of an autoscaled Kubernetes pool with stand-in GPUs."""
+"""The trials of an autoscaled Kubernetes pool with stand-in GPUs. A cluster's file cannot set `ScaleDownDelay` or `WarmPool`."""
 
 import json
 import os
@@ -11,8 +11,9 @@ from functools import cache
 from http.client import HTTPException
 from pathlib import Path
 
-from clusters import ADDRESSES, STATE, events, infrakit, machines, on, tags, why
+from clusters import ADDRESSES, events, tags
 from kubernetes_api import Api, Object, is_ready
+from running import STATE, on
 from support import Failed, check, replaced, say, until
 
 POOL = "gpu"
@@ -35,12 +36,16 @@ def running_machines() -> set[str]:
     return {it for it, action in latest.items() if action == "start" and is_in_pool(it)}
 
 
-def ready_members() -> int:
-    return next(int(it["ready"]) for it in json.loads(infrakit("group", "ls", "-o", "json"))["items"] if it["name"] == POOL)
+def ready_members(cluster) -> int:
+    return next(int(it["ready"]) for it in cluster.query("group", "ls")["items"] if it["name"] == POOL)
 
 
-def explanation() -> str:
-    return infrakit("describe", f"autoscaler/{POOL}", codes=(0, 1, 2))
+def explanation(cluster) -> str:
+    return cluster.infrakit("describe", f"autoscaler/{POOL}", codes=(0, 1, 2))
+
+
+def why(cluster) -> str:
+    return cluster.infrakit("why", POOL, codes=(0, 1, 2))
 
 
 def pod_spec(gpus: int) -> Object:
@@ -132,31 +137,31 @@ class Pool:
 @contextmanager
 def gpu_pool(cluster, **settings: object) -> Iterator[Pool]:
     """The settings are properties of the autoscaler."""
-    workers = cluster.starter.split("\n---\n")[1]
+    workers = cluster.plain.split("\n---\n")[1]
     workers = replaced(replaced(workers, "name: workers", f"name: {POOL}"), "Size: 2", "{Min: 0, Max: 3}")
     declared = f"GPUs: {{Count: {GPUS_PER_MACHINE}, Model: a100}}\n          Capacity: {{CPU: 1, Memory: 1Gi}}"
     workers = replaced(workers, "KubeClusterID:", f"{declared}\n          KubeClusterID:")
     properties = {"Groups": [POOL], "Max": 3, "Workloads": True, "ScaleDownDelay": "5s", **settings}
-    infrakit("apply", "-", text=f"{workers}\n---\nkind: autoscaler\nmetadata: {{name: {POOL}}}\nproperties: {json.dumps(properties)}\n")
+    cluster.infrakit("apply", "-", text=f"{workers}\n---\nkind: autoscaler\nmetadata: {{name: {POOL}}}\nproperties: {json.dumps(properties)}\n")
     pool = Pool(cluster.api)
     try:
         yield pool
     except Failed:
-        say(explanation() + why(POOL) + infrakit("events", "--last", "40"))
+        say(explanation(cluster) + why(cluster) + cluster.infrakit("events", "--last", "40"))
         raise
     finally:
         for plugin in pool.plugins.values():
             plugin.communicate(timeout=10)
         cluster.api.call(f"{DEPLOYMENTS}/train", method="DELETE")
         for kind in ("autoscaler", "group"):
-            infrakit("delete", f"{kind}/{POOL}", "--yes", "--wait", timeout=TIMEOUT)
+            cluster.infrakit("delete", f"{kind}/{POOL}", "--yes", "--wait", timeout=TIMEOUT)
 
 
 def autoscale(cluster) -> str:
     with gpu_pool(cluster) as pool:
         api = pool.api
         api.call(PODS, {"metadata": {"name": "too-large"}, "spec": pod_spec(GPUS_PER_MACHINE + 1)})
-        until("the autoscaler names the pod that fits no machine", lambda: "default/too-large" in explanation(), TIMEOUT)
+        until("the autoscaler names the pod that fits no machine", lambda: "default/too-large" in explanation(cluster), TIMEOUT)
         check(not running_machines(), "a machine was created for a pod that does not fit it")
         api.call(f"{PODS}/too-large", method="DELETE")
 
@@ -165,20 +170,19 @@ def autoscale(cluster) -> str:
         pool.start_plugin(first)
         pool.until_running(1)
         from_zero = time.monotonic() - began
-        address = next(at for at, it in machines().items() if it == first)
-        container = on(address, "sh", "-c", 'cat /proc/[0-9]*/environ 2>/dev/null | tr "\\0" "\\n"')
+        container = on({"id": first}, 'cat /proc/[0-9]*/environ 2>/dev/null | tr "\\0" "\\n"')
         check("NVIDIA_VISIBLE_DEVICES=gpu" in container, "the pod got no GPU")
         check(tags(first).get("infrakit.scarce") == "true", "the machine is not tagged as scarce")
-        until("the member is ready", lambda: ready_members() == 1, TIMEOUT)
+        until("the member is ready", lambda: ready_members(cluster) == 1, TIMEOUT)
 
         say("one GPU fails")
         began = time.monotonic()
         pool.set_healthy(first, 1)
-        until("`why` reports the GPU", lambda: "offers 1 of 2 GPUs" in why(POOL), TIMEOUT)
-        until("the member is unhealthy", lambda: ready_members() == 0, TIMEOUT)
+        until("`why` reports the GPU", lambda: "offers 1 of 2 GPUs" in why(cluster), TIMEOUT)
+        until("the member is unhealthy", lambda: ready_members(cluster) == 0, TIMEOUT)
         noticed = time.monotonic() - began
         pool.set_healthy(first, 2)
-        until("the member recovers", lambda: ready_members() == 1, TIMEOUT)
+        until("the member recovers", lambda: ready_members(cluster) == 1, TIMEOUT)
         check(running_machines() == {first}, "the failure of a GPU changed the pool before Healing.UnhealthyFor")
 
         second = pool.grow(3)
@@ -186,7 +190,7 @@ def autoscale(cluster) -> str:
         until("the second Node is Ready", lambda: nodes[1] in api.nodes() and is_ready(api.nodes()[nodes[1]]), TIMEOUT)
         # Long enough for several health checks and decisions.
         time.sleep(5)
-        check(ready_members() == 1, "a member is ready without its GPUs")
+        check(ready_members(cluster) == 1, "a member is ready without its GPUs")
         check(running_machines() == {first, second}, "the pool changed while a machine waited for its GPUs")
         pool.start_plugin(second)
         pool.until_running(3)
@@ -234,7 +238,7 @@ def warm_pool(cluster) -> str:
         pool.scale(1)
         pods = pool.until_running(1)
         warm = time.monotonic() - began
-        until("the member is ready again", lambda: ready_members() == 1, TIMEOUT)
+        until("the member is ready again", lambda: ready_members(cluster) == 1, TIMEOUT)
         check(pods[0]["spec"]["nodeName"] == node and running_machines() == {machine}, "the pod runs on another machine")
         check(node not in pool.nodes.deleted(), "the Node of the stopped machine was deleted")
     return f"the stopped worker kept its Node; zero to a running GPU pod {warm:.0f} s from the warm pool"

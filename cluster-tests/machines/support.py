@@ -1,5 +1,7 @@
 """Commands, waiting and background load for the trials."""
 
+import os
+import random
 import subprocess
 import sys
 import threading
@@ -8,9 +10,14 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import pairwise
+from pathlib import Path
 from typing import TypeVar
 
 T = TypeVar("T")
+SEED = int(os.environ.get("INFRAKIT_BENCH_SEED", "1"))
+RANDOM = random.Random(SEED)
+HOST_SETTINGS = ["kernel/panic", "kernel/panic_on_oops", "kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes"]
+HOST_SETTINGS += ["vm/overcommit_memory", "vm/panic_on_oom", "net/netfilter/nf_conntrack_max"]
 
 
 class Failed(Exception):
@@ -65,6 +72,14 @@ def repeating(action: Callable[[], object], interval: float) -> Iterator[None]:
         finally:
             stopped.set()
     background.result()
+
+
+@contextmanager
+def host_unchanged() -> Iterator[None]:
+    paths = [path for path in (Path("/proc/sys", it) for it in HOST_SETTINGS) if path.exists()]
+    before = [it.read_text() for it in paths]
+    yield
+    check([it.read_text() for it in paths] == before, "the machines changed settings of the host's kernel")
 
 
 def replaced(text: str, old: str, new: str) -> str:

@@ -17,7 +17,7 @@ FILES = {"clouds:": "clouds.yaml", "- name:": "machines.yaml"}
 EXEMPT = {
     ("azure", "az login"): "The vendor's CLI. A service principal replaces the login.",
     ("google", "gcloud auth application-default login"): "The vendor's CLI. The test writes the credentials file.",
-    ("aws", "sudo ./infrakit bootstrap prod.yaml"): "Installs services on a machine. The suite swarm-trials bootstraps this starter.",
+    ("aws", "sudo ./infrakit bootstrap prod.yaml"): "Installs services on a machine. The suite machines bootstraps this starter.",
     ("aws", "--set interruption-queue=QUEUE"): "The fake has no SQS. The suite aws tests the option against moto.",
     ("providers", "--set namespace=KEY=VALUE"): "Shows the syntax. The page's first example sets the option.",
     ("providers", "infrakit instance provision"): "Names a command, without the arguments that it requires.",

@@ -10,38 +10,33 @@ need_lab() {
     flock --close "$LAB.lock" cluster-tests/machines/build
 }
 
-# Builds a cluster in a cloud of its own, and runs the named trials, or all. FIRST_PROGRAM may name a release that builds the cluster.
+# Runs the named trials of `bootstrap`, or all, in a cloud of their own. FIRST_PROGRAM may name a release that builds the cluster.
 machine_trials() ( # flavor, trials
     export CLOUD=infrakit-$1
     lab=cluster-tests/machines/lab
     $lab down
     [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$lab down' EXIT
-    INFRAKIT_BIN=${FIRST_PROGRAM:-$INFRAKIT_BIN} $lab up "${1%-boot}"
+    INFRAKIT_BIN=${FIRST_PROGRAM:-$INFRAKIT_BIN} $lab up "$1"
     ln -s "$INFRAKIT_BIN" "$LAB/$CLOUD/www/infrakit-next"
     $lab inside python3 -B cluster-tests/machines/machine_trials.py "$@"
 )
 
 suite_machines() {
-    machine_trials swarm overlays rough-boot fails-late delete
-    machine_trials kubernetes pods deleted-node rough-boot missing-add-on scheduler-flag
+    machine_trials swarm rough-boot fails-late delete starter
+    machine_trials kubernetes pods rough-boot starter
 }
 
-suite_swarm_trials() {
+suite_bootstrap_trials() {
     machine_trials swarm
-    machine_trials swarm-boot
-}
-
-suite_kubernetes_trials() {
     machine_trials kubernetes
-    machine_trials kubernetes-boot
 }
 
 suite_machines_upgrade() {
     FIRST_PROGRAM=$(deploy/build-old-release 0.4.0)
-    machine_trials swarm upgrade-by-rollout upgraded-managers lose-leader
+    machine_trials swarm upgrade-by-rollout upgraded-managers lose-each
     machine_trials kubernetes upgraded-managers wiped-old-founder
     FIRST_PROGRAM=$(deploy/build-old-release 0.5.0)
-    machine_trials swarm upgrade-by-rollout upgraded-managers lose-leader
+    machine_trials swarm upgrade-by-rollout upgraded-managers lose-each
     machine_trials kubernetes upgraded-managers
 }
 
@@ -73,6 +68,18 @@ suite_clusters() {
         cluster_trials $provider kubernetes 1+1 create access delete
     done
     cluster_trials digitalocean swarm 1+1 create access delete
+}
+
+suite_swarm_trials() {
+    cluster_trials hetzner swarm 3+2 overlays lose leader-leaves dead-voter partition removed-worker roll-workers roll-with-kill resize
+    cluster_trials aws swarm 3+2 failed-install proxy worker-power-cuts power-cuts leader-kills bad-changes roll
+}
+
+suite_kubernetes_trials() {
+    cluster_trials hetzner kubernetes 3+1 wiped-founder deleted-node certificates obstacles blocking-webhooks failed-join quorum \
+        two-unhealthy blocked-rollout lose dead-voter roll-workers resize upgrade
+    cluster_trials hetzner kubernetes 3+1 failed-install proxy worker-power-cuts power-cuts leader-kills bad-changes busy-bad-change
+    cluster_trials aws kubernetes 3+2 roll
 }
 
 suite_closed_ports() {

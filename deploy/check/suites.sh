@@ -54,13 +54,14 @@ suite cluster-demos     all 'debootstrap openssh-client' machine-images
 
 LAB_PACKAGES='debootstrap apt-utils dnsmasq-base iproute2 runc jq gpg gpg-agent openssl python3-venv'
 suite machines          all "$LAB_PACKAGES" 'moto lab'
-suite swarm-trials      all "$LAB_PACKAGES" 'moto lab'
-suite kubernetes-trials all "$LAB_PACKAGES" 'moto lab'
+suite bootstrap-trials  all "$LAB_PACKAGES" 'moto lab'
 suite machines-upgrade  all "$LAB_PACKAGES git" 'moto lab releases'
 suite ssh               all "$LAB_PACKAGES openssh-client" 'moto lab vendor-sdks'
 
 CLUSTER_PACKAGES="$LAB_PACKAGES openssh-client nftables docker.io"
 suite clusters          all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite swarm-trials      all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite kubernetes-trials all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite closed-ports      all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite first-run         all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-data      all "$CLUSTER_PACKAGES git" 'moto lab vendor-sdks releases'

@@ -1,12 +1,15 @@
-"""What the trials can do beside the operator: call the provider's `Account`, and run commands on a machine's console."""
+"""Calls the provider's `Account` from the trials."""
 
 from xmlrpc.client import ServerProxy
 
-from support import run
-from topology import CONTROL, MACHINE
-
-ACCOUNT = ServerProxy(f"http://{CONTROL[0]}:{CONTROL[1]}", allow_none=True)
+from topology import CONTROL
 
 
-def on(server, script, **options):
-    return run(MACHINE, "exec", server["id"], "sh", "-c", script, **options)
+class Remote:
+    """Each call has its own connection, because several threads call."""
+
+    def __getattr__(self, method):
+        return getattr(ServerProxy(f"http://{CONTROL[0]}:{CONTROL[1]}", allow_none=True), method)
+
+
+ACCOUNT = Remote()

@@ -8,7 +8,7 @@ import time
 import yaml
 from laptops import LAPTOP
 from subject import CONTROL_PLANE, on
-from support import check, repeating, until
+from support import check, until
 from topology import STATE
 
 PASSWORD = "it's: \"odd\" #1"
@@ -97,8 +97,7 @@ def with_add_ons(cluster, **add_ons):
 
 
 def condition(cluster, name):
-    group = json.loads(cluster.infrakit("group", "describe", f"{cluster.name}-{CONTROL_PLANE}", "-o", "json"))
-    return " ".join(it["message"] for it in group["conditions"] if it["type"] == name)
+    return " ".join(it["message"] for it in cluster.describe(CONTROL_PLANE)["conditions"] if it["type"] == name)
 
 
 def change_add_ons(cluster):
@@ -211,16 +210,8 @@ def local_add_ons(cluster):
 
 def add_ons(cluster):
     cluster.ensure()
-    machines, answers = cluster.identities(), []
-
-    def ask():
-        answers.append("timed out")
-        answers[-1] = cluster.client("get", "nodes", codes=range(256))
-
-    with repeating(ask, 0.5):
+    with cluster.undisturbed() as answers:
         local_add_ons(cluster)
         seconds = change_add_ons(cluster)
         repair_add_ons(cluster)
-    failed = [it for it in answers if " Ready " not in it]
-    check(answers and not failed and cluster.identities() == machines, f"a machine was replaced, or requests failed: {failed}")
     return f"installed in {seconds:.0f} s, updated and pruned; no machine replaced; 0 of {len(answers)} requests failed"

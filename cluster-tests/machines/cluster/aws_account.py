@@ -6,6 +6,7 @@ In place of the metadata service, a machine with an instance profile has keys th
 import base64
 import itertools
 import json
+from collections import Counter
 from ipaddress import ip_network
 
 import boto3
@@ -50,6 +51,7 @@ class Account(Aws):
         for vpc in list(self.ec2.vpcs):
             self.ec2.delete_vpc(vpc)
         self.url, self.role_keys = self.listen(INTERNET), {}
+        self.restarts = Counter()
 
     def environment(self):
         return ISOLATED | self.keys | {"AWS_ENDPOINT_URL": self.url}
@@ -105,6 +107,7 @@ class Account(Aws):
             tags={it["key"]: it["value"] for it in instance.get_tags()},
             user_data=user_data(instance),
             is_running=instance.state == "running",
+            restarts=self.restarts[instance.id],
             private_rules=rules,
             public_rules=[it for it in rules if not it.source.startswith("10.")],
             files=self.credential_files(instance) | metadata_files(instance.id, instance.private_ip, instance._placement.zone),
@@ -156,6 +159,9 @@ class Account(Aws):
 
     def lose(self, server):
         self.ec2.terminate_instances([server])
+
+    def reboot(self, server):
+        self.restarts[server] += 1
 
     def delay_changes(self, seconds):
         self.control_faults(delay=seconds)

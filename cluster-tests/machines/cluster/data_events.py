@@ -4,14 +4,13 @@ No event may lose an acknowledged row, and whatever is held or refused must name
 cluster as it found it, except that `smaller-pool` leaves one worker. `data=EVENT,...` runs single events.
 """
 
-import copy
 import json
 import time
 from contextlib import contextmanager
 
 import storage
 from laptops import LAPTOP
-from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL, on
+from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL, changed, on
 from support import check, run, say, until
 from topology import STATE
 
@@ -25,15 +24,6 @@ BOOT_TIMEOUT = 900
 
 def server_of(cluster, role):
     return next(it for it in ACCOUNT.servers() if it["id"] == cluster.databases[role].server)
-
-
-def changed(spec, *path, **fields):
-    spec = copy.deepcopy(spec)
-    section = spec
-    for key in path:
-        section = section[key]
-    section.update(fields)
-    return spec
 
 
 def with_new_label(spec, *path):
@@ -84,16 +74,12 @@ def until_explained(cluster, name, *words, timeout=300):
     say(cluster.infrakit("why", name, codes=range(9)))
 
 
-def describe(cluster, pool):
-    return json.loads(cluster.infrakit("group", "describe", f"{cluster.name}-{pool}", "-o", "json"))
-
-
 def slots(cluster, pool):
-    return describe(cluster, pool)["slots"]
+    return cluster.describe(pool)["slots"]
 
 
 def is_reported(cluster, name):
-    return any(it["name"].endswith(name) for pool in (POOL, CONTROL_PLANE) for it in describe(cluster, pool)["volumes"])
+    return any(it["name"].endswith(name) for pool in (POOL, CONTROL_PLANE) for it in cluster.describe(pool)["volumes"])
 
 
 def slot_of(cluster, server):
@@ -117,16 +103,8 @@ def outlast_healing(cluster):
         time.sleep(1)
 
 
-@contextmanager
 def quick_healing(cluster, *path):
-    """Only while it is needed, because a busy host makes members unhealthy too."""
-    original = cluster.read()
-    cluster.apply(changed(original, *path, Healing={"UnhealthyFor": f"{UNHEALTHY_FOR}s", "CheckEvery": "3s"}))
-    try:
-        yield
-    finally:
-        cluster.write(original)
-        LAPTOP.show("infrakit", "apply", cluster.file, "--yes")
+    return cluster.healing_quickly(*path, unhealthy_for=UNHEALTHY_FOR)
 
 
 @contextmanager
@@ -303,7 +281,7 @@ def destroy_preserved(cluster):
     """A former control-plane machine stays for its volume, until the operator gives that up."""
     volume = cluster.databases[CERTIFICATES].name
     until_explained(cluster, f"{cluster.name}-{CONTROL_PLANE}", "PreservedWithVolumes", volume, CONSENT)
-    [instance] = describe(cluster, CONTROL_PLANE)["preserved"]
+    [instance] = cluster.describe(CONTROL_PLANE)["preserved"]
     check_mentions(why(cluster, instance), volume, CONSENT)
     check_refused(cluster, ("instance", "destroy", instance, "--keep-size", "--yes"), CONSENT, volume)
     cluster.databases.give_up(CERTIFICATES)
@@ -317,7 +295,7 @@ def broken_manager(cluster):
         on(server, "systemctl disable --now kubelet" if cluster.is_kubernetes else "docker swarm leave --force")
         until_unhealthy(cluster, server)
         until("there is a new member", lambda: cluster.identities() - before, BOOT_TIMEOUT, 3)
-    until("the control plane has its size", lambda: describe(cluster, CONTROL_PLANE)["ready"] == cluster.managers, BOOT_TIMEOUT, 3)
+    until("the control plane has its size", lambda: cluster.describe(CONTROL_PLANE)["ready"] == cluster.managers, BOOT_TIMEOUT, 3)
     if cluster.provider != "ssh":
         destroy_preserved(cluster)
         return

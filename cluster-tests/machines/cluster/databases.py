@@ -9,8 +9,9 @@ import secrets
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 
-from account import ACCOUNT, on
+from account import ACCOUNT
 from acknowledgements import PORT, acknowledged
+from running import on
 from support import until
 from topology import INTERNET, STATE
 

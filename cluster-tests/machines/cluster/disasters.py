@@ -131,9 +131,6 @@ def local_backups(cluster):
     def has_listed_backup(server):
         return set(on(server, "ls /var/lib/infrakit-backups").split()) & {it["name"] for it in listed()}
 
-    def doctor():
-        return cluster.infrakit("doctor", codes=range(9))
-
     cluster.ensure()
     if "Backups" in (original := cluster.read()):
         cluster.write({key: it for key, it in original.items() if key != "Backups"})
@@ -142,7 +139,7 @@ def local_backups(cluster):
     # Machines that take a backup in the same second give it the same name, which is listed once.
     for server in cluster.servers(CONTROL_PLANE):
         until(f"{server['private']} has a backup", partial(has_listed_backup, server), 420, 5)
-    check("no copy of the backups is outside the cluster" in doctor(), "the doctor does not miss a bucket")
+    check("no copy of the backups is outside the cluster" in cluster.doctor(), "the doctor does not miss a bucket")
     local = cluster.read()
     for directory in ("/var/tmp", "/srv"):
         cluster.write(local | {"Backups": {"To": directory}})
@@ -303,16 +300,15 @@ def backups(cluster):
     for name in storage.names():
         storage.remove(name)
     until("a new backup replaces the deleted one", storage.names, 120)
-    until("the doctor reports the deletion", lambda: "has disappeared" in cluster.infrakit("doctor", codes=range(9)), 60)
+    until("the doctor reports the deletion", lambda: "has disappeared" in cluster.doctor(), 60)
     cluster.apply(original)
     cluster.infrakit("secret", "set", "cluster.backup.secret-access-key", text="no-longer-valid")
     names, machines = storage.names(), cluster.identities()
     changed = original | {"ControlPlane": original["ControlPlane"] | {"Labels": {"round": f"r{time.time_ns()}"}}}
     cluster.write(changed)
     LAPTOP.show("infrakit", "apply", cluster.file)
-    until("the doctor reports it", lambda: "the backup fails" in cluster.infrakit("doctor", codes=range(9)), 60)
-    why = ("why", f"{cluster.name}-{CONTROL_PLANE}")
-    until("the rollout waits", lambda: "a backup has to succeed" in cluster.infrakit(*why, codes=range(9)), 60)
+    until("the doctor reports it", lambda: "the backup fails" in cluster.doctor(), 60)
+    until("the rollout waits", lambda: "a backup has to succeed" in cluster.why(CONTROL_PLANE), 60)
     LAPTOP.show(*command(cluster, "backup"), succeeds=False)
     check((storage.names(), cluster.identities()) == (names, machines), "a backup or a machine has changed")
     LAPTOP.show(*command(cluster, "update-credentials"))

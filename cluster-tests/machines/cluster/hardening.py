@@ -1,9 +1,8 @@
 """The trial that hardens Kubernetes in a running cluster."""
 
 import base64
-import json
 
-from subject import CONTROL_PLANE, POOL, on
+from running import CONTROL_PLANE, POOL, etcd, on
 from support import check, repeating, until
 
 ENCRYPTED = b"k8s:enc:secretbox:v1:infrakit:"
@@ -12,10 +11,7 @@ ENCRYPTED = b"k8s:enc:secretbox:v1:infrakit:"
 def stored_secrets(server):
     """The values in etcd, as a backup would have them."""
     start, end = (base64.b64encode(it).decode() for it in (b"/registry/secrets/", b"/registry/secrets0"))
-    keys = "--cacert ca.crt --cert healthcheck-client.crt --key healthcheck-client.key"
-    query = json.dumps({"key": start, "range_end": end})
-    reply = on(server, f"cd /etc/kubernetes/pki/etcd && curl -fsS {keys} -d '{query}' https://127.0.0.1:2379/v3/kv/range")
-    return [base64.b64decode(it["value"]) for it in json.loads(reply)["kvs"]]
+    return [base64.b64decode(it["value"]) for it in etcd(server, "kv/range", {"key": start, "range_end": end})["kvs"]]
 
 
 def check_logs(cluster):
@@ -49,7 +45,7 @@ def harden(cluster):
             errors.extend(it for it in output.splitlines() if "transform" in it or "decode" in it or "InternalError" in it)
 
     def lacks(text):
-        return text in cluster.infrakit("doctor", codes=range(9))
+        return text in cluster.doctor()
 
     with repeating(use_secrets, 3):
         cluster.apply(hardened | {"Workers": {POOL: hardened["Workers"][POOL] | {"Flavor": {"Hardened": False}}}})

@@ -9,7 +9,7 @@ from collections import Counter
 
 from laptops import LAPTOP
 from subject import ACCOUNT, CONTROL_PLANE, Cluster, on
-from support import check, say, until
+from support import SEED, check, say, until
 
 HAND_OVER = "handing over"
 TIMEOUT = 1800
@@ -66,8 +66,7 @@ def counts():
 
 
 def kills(cluster, points=30):
-    seed = int(os.environ.get("INFRAKIT_BENCH_SEED", "1"))
-    chance = random.Random(seed)
+    chance = random.Random(SEED)
     # Its name begins with the other's, so a selection by prefix would hit it.
     neighbour = Cluster(cluster.provider, "swarm", 1, 0, name=f"{cluster.name}-b", network="10.1.0.0/16")
     cluster.delete()
@@ -96,7 +95,7 @@ def kills(cluster, points=30):
     neighbour.check_whole()
     neighbour.delete()
     return (
-        f"seed {seed}: {creating}, {creating.at_hand_over()} times at the hand-over; {deleting}; {whole} whole and {partial} half-created "
+        f"seed {SEED}: {creating}, {creating.at_hand_over()} times at the hand-over; {deleting}; {whole} whole and {partial} half-created "
         "clusters, no duplicate, nothing left, and the second cluster untouched"
     )
 

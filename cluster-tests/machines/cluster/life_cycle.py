@@ -8,7 +8,7 @@ from pathlib import Path
 import yaml
 from laptops import LAPTOP, OTHER_LAPTOP
 from subject import ACCOUNT, CONTROL_PLANE, KUBERNETES_VERSION, POOL, kubernetes, on
-from support import check, until
+from support import check, repeating, until
 
 PORTS = [22, 80, 2377, 2379, 6443, 7701, 7946, 10250, 30080]
 EARLIER_KUBECONFIG = {
@@ -125,6 +125,29 @@ def change(cluster):
     return f"no machine replaced; {', '.join(times)}"
 
 
+def upgrade_in_order(cluster, spec):
+    """The control plane must be upgraded before any worker. One of three loses its leader when two machines are upgraded."""
+    samples = []
+
+    def sample():
+        nodes = cluster.api.nodes().items()
+        samples.append({name: it["status"]["nodeInfo"]["kubeletVersion"] == f"v{KUBERNETES_VERSION}" for name, it in nodes})
+
+    def upgraded(nodes, pool):
+        return [is_new for name, is_new in nodes.items() if name.startswith(cluster.group(pool))]
+
+    cluster.connect()
+    with cluster.writer().running(2), repeating(sample, 2):
+        if cluster.managers >= 3:
+            cluster.submit(spec, "--allow-data-loss")
+            until("two machines are upgraded", lambda: cluster.voters() and samples and sum(upgraded(samples[-1], CONTROL_PLANE)) >= 2, 1200, 3)
+            until("all managers are reachable", lambda: set(cluster.voters().values()) == {"Reachable"})
+            cluster.kill_leader()
+        cluster.apply(spec, "--allow-data-loss")
+    early = [it for it in samples if any(upgraded(it, POOL)) and not all(upgraded(it, CONTROL_PLANE))]
+    check(samples and not early, f"a worker was upgraded before the control plane: {early[:1]}")
+
+
 def upgrade(cluster):
     check(cluster.is_kubernetes, "the lab has only one version of Docker")
     cluster.delete()
@@ -135,8 +158,11 @@ def upgrade(cluster):
     cluster.client("create", "configmap", "kept")
     cluster.ensure_database()
     cluster.databases.give_up()
+    cluster.write(new | {"Kubernetes": new["Kubernetes"] | {"Version": "1.35.0"}})
+    refusal = LAPTOP.run("infrakit", "plan", cluster.file, codes=(65,))
+    check("cannot skip a minor version" in refusal, refusal)
     before, began = cluster.identities(), time.monotonic()
-    cluster.apply(new, "--allow-data-loss")
+    upgrade_in_order(cluster, new)
     # The first calls must succeed, and `apply` has not used the default context.
     LAPTOP.show("infrakit", "status")
     cluster.client("version")
@@ -147,6 +173,8 @@ def upgrade(cluster):
     dns = ("--namespace=kube-system", "deployment/coredns")
     until("CoreDNS follows", lambda: cluster.client("get", *dns, "-o=jsonpath={..image}").endswith(":v1.12.1"), 60)
     cluster.client("rollout", "status", *dns)
+    proxy = ("get", "--namespace=kube-system", "daemonset/kube-proxy", "-o=jsonpath={..image}")
+    until("kube-proxy follows", lambda: f"kube-proxy:v{KUBERNETES_VERSION}" in cluster.client(*proxy), 60)
     return f"every machine replaced in {time.monotonic() - began:.0f} s; both contexts follow without a login"
 
 

@@ -5,7 +5,7 @@ import time
 
 from laptops import LAPTOP
 from subject import CONTROL_PLANE, on
-from support import check, repeating
+from support import check
 from topology import STATE
 
 # It passes the first check, and then cannot run a manager.
@@ -19,16 +19,10 @@ def running_programs(cluster):
 
 def new_program(cluster):
     cluster.ensure()
-    machines, old, answers = cluster.identities(), running_programs(cluster), []
+    old = running_programs(cluster)
     path, new = LAPTOP.home / "infrakit-amd64", (STATE / "bin/infrakit").read_bytes() + str(time.time()).encode()
     upgrade = ("env", "INFRAKIT_PROGRAMS_DIR=.", "infrakit", "cluster", "upgrade", cluster.file, "--yes")
-    request = ("get", "nodes") if cluster.is_kubernetes else ("node", "ls")
-
-    def ask():
-        answers.append("timed out")
-        answers[-1] = cluster.client(*request, codes=range(256))
-
-    with repeating(ask, 0.5):
+    with cluster.undisturbed() as answers:
         path.write_bytes(new.replace(b"GLIBC_2.34", b"GLIBC_2.99"))
         error = LAPTOP.show(*upgrade, succeeds=False)
         check("needs glibc 2.99" in error and "upgrading" not in error, f"a program that no new machine can start was tried: {error}")
@@ -39,9 +33,7 @@ def new_program(cluster):
         began = time.monotonic()
         LAPTOP.show(*upgrade)
         seconds = time.monotonic() - began
-    check(running_programs(cluster) == {hashlib.sha256(new).hexdigest()}, "a manager or its plugins have the old program")
-    check("upgrading" not in LAPTOP.show(*upgrade), "a second run has restarted a manager")
-    failed = [it for it in answers if " Ready " not in it]
-    check(answers and not failed and cluster.identities() == machines, f"a machine was replaced, or requests failed: {failed}")
+        check(running_programs(cluster) == {hashlib.sha256(new).hexdigest()}, "a manager or its plugins have the old program")
+        check("upgrading" not in LAPTOP.show(*upgrade), "a second run has restarted a manager")
     cluster.check_whole()
     return f"a broken program is rolled back; upgraded in {seconds:.0f} s; no machine replaced; 0 of {len(answers)} requests failed"

@@ -1,8 +1,7 @@
 """Serves one provider's API, and makes the lab's machines and packet filters follow its state. `lab account` starts this.
 
-The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `servers`, `listeners`, `inventory`, `lose` and
-`delay_changes`; those of `hetzner`, `digitalocean` and `ssh` also have `reboot`.
-The trials call its methods by XML-RPC.
+The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `servers`, `listeners`, `inventory`, `lose`,
+`reboot` and `delay_changes`. The trials call its methods by XML-RPC.
 """
 
 import importlib
@@ -17,8 +16,9 @@ from acknowledgements import start_recorder
 from controllers import start_controllers
 from mirror import start_mirror
 from router import Router
+from running import MACHINE
 from support import run
-from topology import CONTROL, INTERNET, MACHINE, STATE
+from topology import CONTROL, INTERNET, STATE
 
 RESOLVER = {"etc/systemd/resolved.conf.d/routed.conf": f"[Resolve]\nDNS=\nDNS={INTERNET}\n"}
 # The machines share the host's file system, whose free percentage says nothing about the room that they need.

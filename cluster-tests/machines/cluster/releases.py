@@ -1,6 +1,5 @@
 """The trials that compare the current program with an earlier release. Each takes the path of that release's program."""
 
-import json
 import shutil
 import statistics
 import time
@@ -50,21 +49,20 @@ def from_release(cluster, program):
     before = cluster.identities()
     if cluster.provider != "ssh":
         confirm_host_keys(cluster)
-    LAPTOP.show("infrakit", "cluster", "upgrade", cluster.file, "--yes")
+    with cluster.undisturbed() as answers:
+        LAPTOP.show("infrakit", "cluster", "upgrade", cluster.file, "--yes")
     for role in (ORDERS, data_events.CERTIFICATES):
         data_events.until_reported(cluster, role)
     cluster.apply(cluster.read())
     data_events.label(cluster)
     cluster.check_whole()
     check(cluster.identities() == before, "the upgrade has replaced a machine")
-    return "no machine replaced; both volumes are reported, and a change that would destroy them is refused"
+    return f"no machine replaced; 0 of {len(answers)} requests failed; both volumes are reported, and a change that would destroy them is refused"
 
 
 def seconds_to_heal(cluster, pool):
     """The leader's machine stays, so no time includes an election."""
-    managers = json.loads(cluster.infrakit("node", "ls", "-o", "json"))["items"]
-    [leader] = [it["address"] for it in managers if it["role"] == "Leader"]
-    victim = next(it for it in cluster.servers(pool) if not leader.startswith(f"{it['private']}:"))
+    victim = (cluster.followers() if pool == CONTROL_PLANE else cluster.servers(pool))[0]
     before, began = cluster.identities(), time.monotonic()
     ACCOUNT.lose(victim["id"])
 

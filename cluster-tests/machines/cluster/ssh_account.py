@@ -8,8 +8,9 @@ from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
+from running import MACHINE
 from support import run
-from topology import MACHINE, STATE, Server, public_address
+from topology import STATE, Server, public_address
 
 # A host that has been reset has none of these.
 TRACES = ["docker/swarm/docker-state.json", "upper/etc/kubernetes/*.conf", "upper/var/lib/infrakit/*", "upper/var/lib/infrakit-boot/*"]

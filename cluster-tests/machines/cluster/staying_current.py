@@ -2,9 +2,9 @@
 
 import time
 
+from running import OUTAGE
 from subject import ACCOUNT, CONTROL_PLANE, POOL, on
 from support import check, until
-from topology import STATE
 
 
 def max_age(cluster):
@@ -38,10 +38,10 @@ def doctor(cluster):
     cluster.ensure()
     healthy = cluster.infrakit("doctor", codes=range(256))
     check(all(it in healthy for it in good), healthy)
-    (STATE / "mirror-is-down").touch()
+    OUTAGE.touch()
     try:
         broken = cluster.infrakit("doctor", codes=(1,))
     finally:
-        (STATE / "mirror-is-down").unlink()
+        OUTAGE.unlink()
     check(all(it in broken for it in bad), broken)
     return "reports a mirror that is down"

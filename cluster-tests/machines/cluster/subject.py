@@ -1,17 +1,19 @@
 """The cluster under test, as its operator and its provider see it. All state is in the lab, so trials can continue on a kept cluster."""
 
+import copy
 import json
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import yaml
-from account import ACCOUNT, on
+from account import ACCOUNT
 from databases import Databases
 from laptops import KEY, LAPTOP, OTHER_LAPTOP
-from support import check, until
+from running import CONTROL_PLANE, POOL, RunningCluster, on
+from support import check, repeating, until
 from topology import CLUSTER_TAG, GROUP_TAG, STATE
 
-CONTROL_PLANE, POOL = "control-plane", "general"
 KUBERNETES_VERSION = "1.34.3"
 # The role of the database on a worker.
 ORDERS = "orders"
@@ -41,8 +43,17 @@ def as_text(name, properties):
     return "\n".join(lines) + "\n"
 
 
+def changed(spec, *path, **fields):
+    spec = copy.deepcopy(spec)
+    section = spec
+    for key in path:
+        section = section[key]
+    section.update(fields)
+    return spec
+
+
 @dataclass
-class Cluster:
+class Cluster(RunningCluster):
     provider: str
     flavor: str
     managers: int
@@ -108,10 +119,13 @@ class Cluster:
         self.check_whole()
         return seconds
 
-    def ensure(self):
+    def ensure_created(self):
         if not self.exists():
             self.init()
             self.create()
+
+    def ensure(self):
+        self.ensure_created()
         self.ensure_database()
 
     def ensure_database(self):
@@ -137,7 +151,16 @@ class Cluster:
 
     def servers(self, pool=None):
         own = [it for it in ACCOUNT.servers() if it["tags"].get(CLUSTER_TAG) == self.name]
-        return [it for it in own if not pool or it["tags"].get(GROUP_TAG) == f"{self.name}-{pool}"]
+        return [it for it in own if not pool or it["tags"].get(GROUP_TAG) == self.group(pool)]
+
+    def group(self, pool):
+        return f"{self.name}-{pool}"
+
+    def terminate(self, server):
+        ACCOUNT.lose(server["id"])
+
+    def reboot(self, server):
+        ACCOUNT.reboot(server["id"])
 
     def identities(self, pool=None):
         """A host keeps its ID when it is claimed again, but gets another token."""
@@ -152,7 +175,7 @@ class Cluster:
     def member(self, server):
         """The name of the machine's member, such as prod-general/0."""
         group = server["tags"][GROUP_TAG]
-        members = json.loads(self.infrakit("group", "describe", group, "-o", "json"))["slots"]
+        members = self.query("group", "describe", group)["slots"]
         slots = [it["slot"] for it in members if {server["private"], server["public"]} & set(it["addresses"])]
         check(slots, f"{server['private']} is not among {members}")
         return f"{group}/{slots[0]}"
@@ -182,7 +205,7 @@ class Cluster:
         check(len(servers) == wanted, f"the provider has {len(servers)} machines instead of {wanted}")
         nodes, expected = sorted(self.nodes(laptop)), sorted(f"{it['private']}=ready" for it in servers)
         check(nodes == expected, f"the nodes are {nodes} instead of {expected}")
-        group = json.loads(self.infrakit("group", "describe", f"{self.name}-{CONTROL_PLANE}", "-o", "json", laptop=laptop))
+        group = json.loads(self.infrakit("group", "describe", self.group(CONTROL_PLANE), "-o", "json", laptop=laptop))
         check(group["ready"] == group["desired"], f"the control plane is not ready: {group['waits']}")
         return True
 
@@ -191,3 +214,41 @@ class Cluster:
         output = LAPTOP.show("infrakit", "apply", self.file, "--yes", "--wait", "--timeout=25m", *options)
         self.databases.check()
         return output
+
+    def submit(self, spec, *options, **run_options):
+        self.write(spec)
+        return LAPTOP.run("infrakit", "apply", self.file, "--yes", *options, **run_options)
+
+    @contextmanager
+    def undisturbed(self):
+        """No machine may be replaced, and no request to the orchestrator may fail. Yields the answers."""
+        machines = self.identities()
+        request = ("get", "nodes") if self.is_kubernetes else ("node", "ls")
+        answers = []
+
+        def ask():
+            answers.append("timed out")
+            answers[-1] = self.client(*request, codes=range(256))
+
+        with repeating(ask, 0.5):
+            yield answers
+        failed = [it for it in answers if " Ready " not in it]
+        check(answers and not failed and self.identities() == machines, f"a machine was replaced, or requests failed: {failed}")
+
+    @contextmanager
+    def patched(self, *path, **fields):
+        """The fields must replace no machine."""
+        original = self.read()
+        self.apply(changed(original, *path, **fields))
+        try:
+            yield
+        finally:
+            self.submit(original)
+
+    def healing_quickly(self, *path, unhealthy_for=45):
+        """Only while it is needed, because a busy host makes members unhealthy too."""
+        return self.patched(*path, Healing={"UnhealthyFor": f"{unhealthy_for}s", "CheckEvery": "3s"})
+
+    def stopping_first(self):
+        """A control-plane machine is destroyed before its successor is created, which leaves the quorum no spare voter."""
+        return self.patched("ControlPlane", Updating={"MaxSurge": 0, "MaxUnavailable": 1})

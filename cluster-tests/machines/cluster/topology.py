@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 STATE = Path(os.environ["LAB"], os.environ["CLOUD"])
-MACHINE = str(Path(__file__).parents[1] / "machine")
 # The router, the resolver, the mirror and the provider's API. Every name resolves to this address.
 INTERNET = "192.0.2.10"
 # Where the trials inspect the account. Neither a laptop nor a machine can reach it.

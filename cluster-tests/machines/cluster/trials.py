@@ -1,19 +1,24 @@
 """Tries `infrakit cluster` in a running account: `trials.py PROVIDER FLAVOR [CONTROL_PLANE+WORKERS] [load-balancer] [TRIAL[=VALUE]...]`.
 
 The defaults are 3+2, and `create access change delete`. VALUE is the least number of kills for `kills`, the number of workers for
-`many-workers`, a list of events for `data`, and the absolute path of a release's program for `from-release` and `healing-versus`.
-The first failure ends the run. Times are reported, not judged.
+`many-workers`, a list of events for `data` or of changes for `bad-changes`, and the absolute path of a release's program for
+`from-release` and `healing-versus`. The first failure ends the run. Times are reported, not judged.
 """
 
 import inspect
 import re
 import sys
 
+import bad_changes
+import boot_failures
 import disasters
 import drills
+import failures
+import kubernetes_failures
 import life_cycle as life
 import releases
 import staying_current
+import swarm_failures
 from add_ons import add_ons
 from closed_ports import closed_ports
 from cloud_controller import cloud_controller
@@ -28,7 +33,7 @@ from no_secrets import no_secrets
 from only_ssh import only_ssh
 from own_ssh import own_ssh
 from subject import ACCOUNT, Cluster, on
-from support import say
+from support import host_unchanged, say
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
@@ -37,9 +42,10 @@ ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.und
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
-ALL += [host_keys]
-ALL += [no_secrets]
-TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
+ALL += [host_keys, no_secrets]
+# These begin with a healthy cluster, and need one without a database.
+FAILURES = [*failures.TRIALS, *swarm_failures.TRIALS, *kubernetes_failures.TRIALS, *boot_failures.TRIALS, *bad_changes.TRIALS]
+TRIALS = {it.__name__.replace("_", "-"): it for it in ALL + FAILURES}
 
 
 def print_diagnostics():
@@ -69,6 +75,9 @@ def main(provider, flavor, *words):
         say(name)
         result = "FAILED"
         try:
+            if TRIALS[name] in FAILURES:
+                cluster.ensure_created()
+                cluster.connect()
             outcome = TRIALS[name](cluster, *(int(it) if it.isdigit() else it for it in values))
             rows = cluster.databases.until_serving()
             result = outcome + f"; none of {rows} acknowledged rows lost" * bool(rows)
@@ -80,4 +89,5 @@ def main(provider, flavor, *words):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    with host_unchanged():
+        main(*sys.argv[1:])

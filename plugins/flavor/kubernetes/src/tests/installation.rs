@@ -1,4 +1,4 @@
-//! Runs the installation steps in a temporary directory, which also holds the mirror. The `kubernetes-boot` trials run them for real.
+//! Runs the installation steps in a temporary directory, which also holds the mirror. The suite `kubernetes-trials` runs them for real.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
