@@ -7,7 +7,6 @@ pub mod autoscaler;
 pub mod change;
 pub mod cluster;
 pub mod enrollment;
-mod field;
 pub mod gc;
 pub mod ingress;
 pub mod inventory;
@@ -22,15 +21,16 @@ pub mod takeover;
 mod tests;
 
 use serde_json::Value;
+use types::field::Notes;
 
 use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey, ObjectKind, PluginName};
 use crate::part::Opaque;
 use crate::problem::{Problem, bounded};
 
-pub use field::Field;
 pub use source::{GroupSource, Observer};
 pub use spec::{Kind, ObjectSpec, Relations};
+pub use types::field::Field;
 pub use types::reference::{self, Target};
 
 /// Every kind but `group`.
@@ -87,7 +87,7 @@ pub fn check(
     options: Value,
 ) -> Result<(ObjectSpec, Vec<Problem>), Vec<Problem>> {
     let document = serde_json::json!({"properties": properties, "options": options});
-    let (text, notes) = (document.to_string(), field::Notes::with_limit());
+    let (text, notes) = (document.to_string(), Notes::with_limit());
     let (root, mut relations) = (Field::root(&document, &notes), Relations::default());
     match KINDS.iter().find(|it| it.name == key.kind.as_str()) {
         None => root.wrong("a group cannot be sent as a generic object", "send it as a group spec"),
@@ -121,7 +121,7 @@ pub fn check(
 /// The paths of the unknown fields that [`check`] warns about and ignores.
 pub fn ignored_fields(key: &ObjectKey, properties: &Value, options: &Value) -> Vec<String> {
     let document = serde_json::json!({"properties": properties, "options": options});
-    let notes = field::Notes::with_limit();
+    let notes = Notes::with_limit();
     if let Some(kind) = KINDS.iter().find(|it| it.name == key.kind.as_str()) {
         (kind.check)(&Field::root(&document, &notes));
     }

@@ -1,14 +1,16 @@
 //! What a plugin may know: values, and functions of values. Nothing here depends on a group's spec, the replicated state or the
-//! planner, so a change to those recompiles only the plugins that use `model` or `blueprint`.
+//! planner, so a change to those recompiles no plugin.
 //!
 //! The state machine uses this crate, which is therefore as pure as `model`: it does no I/O, reads no clock and draws no random
 //! number, and its collections keep an order.
 
 mod allocation;
 pub mod boot;
+pub mod cluster;
 pub mod description;
 pub mod document;
 pub mod failpoints;
+pub mod field;
 mod health;
 pub mod ids;
 pub mod joining;

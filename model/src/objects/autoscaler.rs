@@ -1,9 +1,9 @@
 //! `kind: autoscaler`: resizes groups by their workloads, by metrics and by schedules.
 
 use serde_json::json;
+use types::field::Field;
 
 use super::change::GroupResize;
-use super::field::Field;
 use super::spec::{Kind, Relations};
 use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey};

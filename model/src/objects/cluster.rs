@@ -1,30 +1,14 @@
-//! `kind: cluster`: a whole Kubernetes cluster or Swarm. The command line expands it into groups and other objects, and applies it
-//! together with them. The stored object keeps the values that were resolved for it.
+//! `kind: cluster`: a whole Kubernetes cluster or Swarm. It is expanded into groups and other objects, and applied together with
+//! them. The stored object keeps the values that were resolved for it. Plugins read the spec too, so its types are in `types`.
 
-mod backups;
-mod capacity;
 mod change;
-mod host_firewall;
-mod image_source;
-mod pool;
-mod ranges;
-mod webhook;
 
-use std::collections::BTreeMap;
-
-use ipnet::{IpNet, Ipv4Net};
-use serde_json::Value;
-
-use super::field::Field;
 use super::spec::{Kind, Relations};
-use crate::ids::{GroupId, ObjectKey, PluginName};
+use crate::group::spec::{Allocation, GroupSpec};
+use crate::ids::ObjectKey;
 
-pub use backups::{BackupLocation, Backups};
-pub use capacity::{RangeShortage, peak_machines};
 pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
-pub use image_source::ImageSource;
-pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};
-pub use webhook::Webhook;
+pub use types::cluster::*;
 
 pub const KIND: Kind = Kind {
     name: "cluster",
@@ -35,321 +19,67 @@ pub const KIND: Kind = Kind {
     },
 };
 
-const MAX_POOLS: usize = 50;
-/// The rules for this many sources or ports fit into one firewall of every provider.
-const MAX_SOURCES: usize = 12;
-const MAX_PORTS: usize = 12;
-/// The Kubernetes flavor's limit, in which the built-in add-ons count too.
-const MAX_ADD_ONS: usize = 50;
-/// SSH, and the ports of the orchestrators and of the managers.
-const CLUSTER_PORTS: [u16; 8] = [22, 2377, 2379, 2380, 6443, 7701, 7946, 10_250];
-
-#[derive(Debug, Clone, PartialEq)]
-pub struct Cluster {
-    pub orchestrator: Orchestrator,
-    /// A merge patch for the flavor properties of every pool.
-    pub flavor: Value,
-    /// A merge patch for the Kubernetes flavor's `AddOns`, or null.
-    pub add_ons: Value,
-    /// `Kubernetes.CloudController`, as written.
-    pub cloud_controller: Option<bool>,
-    /// `Hardened`, as written. See [`Cluster::is_hardened`].
-    pub asks_for_hardening: bool,
-    /// The image of the test workload.
-    pub test_image: Option<String>,
-    pub provider: Provider,
-    pub control_plane: NodePool,
-    pub has_load_balancer: bool,
-    pub workers: Vec<NodePool>,
-    pub access: Access,
-    /// `None` for `Backups: none`.
-    pub backups: Option<Backups>,
-    /// By their names.
-    pub notifications: BTreeMap<String, Webhook>,
-    /// In a stored spec: defaults and looked-up values, which stay the same in later releases.
-    pub resolved: BTreeMap<String, String>,
-    /// In a stored spec: the groups of the pools.
-    pub groups: Vec<GroupId>,
-    /// In a stored spec: the groups whose image a renewal updates.
-    pub images: BTreeMap<GroupId, ImageSource>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Orchestrator {
-    Kubernetes { version: String, pod_subnet: Ipv4Net, service_subnet: Ipv4Net, has_cni: bool },
-    Swarm { version: Option<String>, address_pool: Ipv4Net },
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub struct Provider {
-    pub plugin: PluginName,
-    pub location: Option<String>,
-    /// The range of the machines' network, as written. See [`Provider::network`].
-    pub range: Option<Ipv4Net>,
-    /// The entries of the `ssh` plugin's hosts file.
-    pub hosts: Vec<Value>,
-    pub options: BTreeMap<String, String>,
-    /// Options whose values are files that the managers need too.
-    pub files: BTreeMap<String, String>,
-    /// Further environment variables that the managers need.
-    pub environment: Vec<String>,
-    /// A merge patch for the instance properties of every pool.
-    pub properties: Value,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Access {
-    /// Public keys, and paths of files with public keys.
-    pub ssh_keys: Vec<String>,
-    /// What may reach SSH and the APIs.
-    pub from: Vec<IpNet>,
-    /// TCP ports of workloads, which are open to the internet.
-    pub public_ports: Vec<u16>,
-}
-
 pub fn is_cluster(key: &ObjectKey) -> bool {
     key.kind.as_str() == KIND.name
 }
 
-impl Cluster {
-    /// The key in `resolved` of the public SSH keys, one on each line.
-    pub const SSH_KEY: &str = "SSHKey";
-    /// The key that `resolved` has if the cluster was created with a cloud controller.
-    pub const CLOUD_CONTROLLER: &str = "CloudController";
-
-    /// The key in `resolved` of the version of the templates.
-    pub const LAYOUT: &str = "Layout";
-    /// The layout of every new cluster, and of an older one from the time that its file has `Hardened: true`.
-    pub const HARDENED_LAYOUT: &str = "3";
-
-    /// The start of the keys in `resolved` that have the Kubernetes release for a `Version` as it was written.
-    pub const RELEASE: &str = "Kubernetes.Release.";
-    /// The start of the keys in `resolved` that have the version of containerd for a Kubernetes release.
-    pub const CONTAINERD: &str = "Kubernetes.Containerd.";
-
-    pub fn read(root: &Field<'_>) -> Self {
-        let stored = root.get("options").with_only(&["Resolved", "Groups", "Images"]);
-        let keys = [
-            "Kubernetes",
-            "Swarm",
-            "Provider",
-            "ControlPlane",
-            "Workers",
-            "Access",
-            "Backups",
-            "Notifications",
-            "MaxAge",
-            "TestImage",
-            "Hardened",
-        ];
-        let it = root.get("properties").required().with_only(&keys);
-        let provider = Provider::read(it.get("Provider").required());
-        let orchestrator = Orchestrator::read(&it, &provider);
-        let mut workers = it.get("Workers").entries();
-        if workers.len() > MAX_POOLS {
-            it.get("Workers").wrong(format!("there are more than {MAX_POOLS} pools"), "merge some of them");
-            workers.clear();
-        }
-        let add_ons = it.get("Kubernetes").get("AddOns");
-        if add_ons.entries().len() > MAX_ADD_ONS {
-            let what = format!("there are more than {MAX_ADD_ONS} add-ons");
-            add_ons.wrong(what, "merge some of them; the built-in add-ons count too");
-        }
-        let hardened = it.get("Hardened").flag();
-        if hardened == Some(false) {
-            it.get("Hardened").wrong("hardening cannot be turned off", "remove the field");
-        }
-        let control_plane = it.get("ControlPlane");
-        Self {
-            orchestrator,
-            flavor: it.get("Kubernetes").or(it.get("Swarm")).get("Properties").map(),
-            add_ons: add_ons.map(),
-            cloud_controller: it.get("Kubernetes").get("CloudController").flag(),
-            asks_for_hardening: hardened == Some(true),
-            test_image: it.get("TestImage").text(),
-            provider,
-            has_load_balancer: control_plane.get("LoadBalancer").flag().unwrap_or(false),
-            control_plane: NodePool::read_control_plane(control_plane, &it),
-            workers: workers
-                .into_iter()
-                .map(|(name, pool)| NodePool::read_workers(name, pool, &it))
-                .collect(),
-            access: Access::read(it.get("Access").required()),
-            backups: Backups::read(it.get("Backups")),
-            notifications: Webhook::read_all(&it.get("Notifications")),
-            resolved: stored.get("Resolved").tags(),
-            groups: stored.get("Groups").texts().iter().map(GroupId::new).collect(),
-            images: BTreeMap::from_iter(
-                stored
-                    .get("Images")
-                    .entries()
-                    .into_iter()
-                    .map(|(id, it)| (GroupId::new(id), ImageSource::read(it))),
-            ),
-        }
-    }
-
-    /// The control plane, and then the workers.
-    pub fn pools(&self) -> impl Iterator<Item = &NodePool> {
-        std::iter::once(&self.control_plane).chain(&self.workers)
-    }
-
-    /// `Backups`, if it has a `To`.
-    pub fn backup_storage(&self) -> Option<&Backups> {
-        self.backups.as_ref().filter(|it| it.to != BackupLocation::Machines)
-    }
-
-    /// `Kubernetes.Version`, as written.
-    pub fn kubernetes_version(&self) -> Option<&str> {
-        match &self.orchestrator {
-            Orchestrator::Kubernetes { version, .. } => Some(version),
-            Orchestrator::Swarm { .. } => None,
-        }
-    }
-
-    /// The Kubernetes release, unless the cluster got it from InfraKit 0.5.0, which pinned nothing for it.
-    pub fn pinned_release(&self) -> Option<&str> {
-        let release = self.resolved.get(&format!("{}{}", Self::RELEASE, self.kubernetes_version()?))?;
-        self.resolved.contains_key(&format!("{}{release}", Self::CONTAINERD)).then_some(release)
-    }
-
-    /// Whether the cluster has closed ports, known host keys and Kubernetes' safe settings. They change the machines' templates and
-    /// can lock somebody out, so no upgrade adds them by itself.
-    pub fn is_hardened(&self) -> bool {
-        self.resolved.get(Self::LAYOUT).is_some_and(|it| it == Self::HARDENED_LAYOUT)
-    }
-
-    /// What hardening gives this cluster, for plans and for `doctor`.
-    pub fn hardening(&self) -> Vec<&'static str> {
-        let mut all =
-            vec!["the ports between nodes are closed to everyone else", "only Access.From reaches the APIs"];
-        if self.is_kubernetes() {
-            all.extend([
-                "Secrets are encrypted at rest",
-                "kubelets have signed serving certificates",
-                "there is an audit log",
-                "pods get the default seccomp profile and Pod Security warnings",
-                "nodes reserve memory and PIDs",
-            ]);
-        }
-        if matches!(self.orchestrator, Orchestrator::Kubernetes { has_cni: true, .. }) {
-            all.push("NetworkPolicies are enforced");
-        }
-        all
-    }
-
-    pub fn is_kubernetes(&self) -> bool {
-        matches!(self.orchestrator, Orchestrator::Kubernetes { .. })
-    }
+/// The most machines that a group of this size can have: its autoscaler's maximum, and the surge of a rollout.
+pub fn peak_machines(spec: &GroupSpec, size: usize) -> u64 {
+    let largest = spec.size_limits.max.unwrap_or(size as u32);
+    let surge = if largest == 0 { 0 } else { spec.updating.disruption(&Allocation::Size(largest)).surge };
+    u64::from(largest) + surge as u64
 }
 
-impl Orchestrator {
-    fn read(cluster: &Field<'_>, provider: &Provider) -> Self {
-        let (kubernetes, swarm) = (cluster.get("Kubernetes"), cluster.get("Swarm"));
-        if kubernetes.is_absent() == swarm.is_absent() {
-            cluster.wrong(
-                "exactly one of Kubernetes and Swarm is required",
-                "write `Swarm: {}`, or `Kubernetes` with a `Version` from `infrakit cluster versions`",
-            );
-        }
-        let mut taken = vec![("Provider.Network", provider.network())];
-        if kubernetes.is_absent() {
-            let it = swarm.with_only(&["Version", "AddressPool", "Properties"]);
-            let address_pool = ranges::separate(&it, "AddressPool", ranges::OVERLAYS, &mut taken);
-            return Self::Swarm { version: it.get("Version").text(), address_pool };
-        }
-        let keys =
-            ["Version", "PodSubnet", "ServiceSubnet", "CNI", "AddOns", "CloudController", "Properties"];
-        let it = kubernetes.with_only(&keys);
-        Self::Kubernetes {
-            version: it.get("Version").required().text().unwrap_or_default(),
-            pod_subnet: ranges::separate(&it, "PodSubnet", ranges::PODS, &mut taken),
-            service_subnet: ranges::separate(&it, "ServiceSubnet", ranges::SERVICES, &mut taken),
-            has_cni: it.get("CNI").choice(&["flannel", "none"]) != Some("none"),
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::objects::{check, key};
+
+    fn cluster(provider: Value, from: &[&str]) -> Cluster {
+        let properties =
+            json!({"Swarm": {}, "Provider": provider, "Access": {"SSHKey": "key.pub", "From": from}});
+        let options = json!({"Resolved": {Cluster::HOST_FIREWALL: "true"}});
+        check(key("cluster/prod").unwrap(), properties, options).unwrap().0.read(Cluster::read)
+    }
+
+    #[test]
+    fn a_hardened_cluster_needs_every_manager_at_level_5() {
+        for (layout, level) in [("1", 4), (Cluster::HARDENED_LAYOUT, 5)] {
+            let properties =
+                json!({"Swarm": {}, "Provider": {"Plugin": "google"}, "Access": {"SSHKey": "key.pub"}});
+            let options = json!({"Resolved": {Cluster::LAYOUT: layout}});
+            let (spec, _) = check(key("cluster/prod").unwrap(), properties, options).unwrap();
+            let objects = vec![crate::objects::change::ObjectDeclaration {
+                spec,
+                if_revision: None,
+                confirmed: Default::default(),
+                allow_data_loss: false,
+                lost_parts: Vec::new(),
+                repair: false,
+                imports: Vec::new(),
+            }];
+            let change = crate::Change::DeclareObjects {
+                objects,
+                groups: Vec::new(),
+                origin: Default::default(),
+                prune: None,
+                renames: Default::default(),
+            };
+            assert_eq!(change.level(), level);
         }
     }
 
-    /// The ranges that no machine may be in, with the names of their fields.
-    pub fn ranges(&self) -> Vec<(&'static str, Ipv4Net)> {
-        match *self {
-            Self::Kubernetes { pod_subnet, service_subnet, .. } => {
-                vec![("Kubernetes.PodSubnet", pod_subnet), ("Kubernetes.ServiceSubnet", service_subnet)]
-            }
-            Self::Swarm { address_pool, .. } => vec![("Swarm.AddressPool", address_pool)],
+    #[test]
+    fn new_sources_need_a_client_that_updates_the_machines() {
+        let old = cluster(json!({"Plugin": "google"}), &["203.0.113.7"]);
+        assert_eq!(check_change(&old, &old), Ok([].into()));
+        for new in [
+            cluster(json!({"Plugin": "google"}), &[]),
+            cluster(json!({"Plugin": "google", "Network": "198.51.100.0/24"}), &["203.0.113.7"]),
+        ] {
+            assert_eq!(check_change(&old, &new), Ok([Requirement::FirewallUpdated].into()));
         }
-    }
-}
-
-impl Provider {
-    fn read(it: Field<'_>) -> Self {
-        let keys = [
-            "Plugin",
-            "Location",
-            "Network",
-            "Image",
-            "Hosts",
-            "Options",
-            "Files",
-            "Environment",
-            "Properties",
-        ];
-        let it = it.with_only(&keys);
-        for (key, option) in it.get("Options").entries() {
-            if key == "namespace" {
-                option.wrong("the cluster sets this option itself", "remove it");
-            } else if ["token", "password", "secret", "api-key"].iter().any(|it| key.ends_with(it)) {
-                option.wrong(
-                    "every viewer could read this secret",
-                    "set the option's environment variable instead",
-                );
-            }
-        }
-        Self {
-            plugin: it.get("Plugin").plugin(),
-            location: it.get("Location").text(),
-            range: ranges::ipv4(&it.get("Network")),
-            hosts: it.get("Hosts").items().iter().map(Field::map).collect(),
-            options: it.get("Options").tags(),
-            files: it.get("Files").tags(),
-            environment: it.get("Environment").texts(),
-            properties: it.get("Properties").map(),
-        }
-    }
-
-    pub fn network(&self) -> Ipv4Net {
-        self.range.unwrap_or(ranges::MACHINES)
-    }
-}
-
-impl Access {
-    fn read(it: Field<'_>) -> Self {
-        let it = it.with_only(&["SSHKey", "From", "PublicPorts"]);
-        let list = |name: &str, limit: usize| {
-            let mut items = it.get(name).items();
-            if items.len() > limit {
-                it.get(name).wrong(format!("the list has more than {limit} entries"), "shorten it");
-                items.clear();
-            }
-            items
-        };
-        let mut from = Vec::from_iter(list("From", MAX_SOURCES).iter().filter_map(ranges::any));
-        let port = |it: &Field<'_>| u16::try_from(it.number(1, 65_535)?).ok();
-        let mut public_ports = Vec::from_iter(list("PublicPorts", MAX_PORTS).iter().filter_map(port));
-        for port in public_ports.iter().filter(|it| CLUSTER_PORTS.contains(it)) {
-            it.get("PublicPorts").wrong(
-                format!("{port} belongs to the cluster itself and cannot be public"),
-                "use Access.From to allow SSH and API access",
-            );
-        }
-        from.sort();
-        from.dedup();
-        public_ports.sort_unstable();
-        public_ports.dedup();
-        let keys = it.get("SSHKey").required();
-        let ssh_keys = if keys.value.is_array() { keys.texts() } else { Vec::from_iter(keys.text()) };
-        if keys.value.is_array() && ssh_keys.is_empty() {
-            keys.wrong("the list has no key", "add a public key, or its path");
-        }
-        Self { ssh_keys, from, public_ports }
     }
 }

@@ -1,8 +1,8 @@
 //! `kind: enrollment`: one instance of a plugin for each member of a list.
 
 use serde_json::Value;
+use types::field::Field;
 
-use super::field::Field;
 use super::source::GroupSource;
 use super::spec::{Kind, Relations};
 use crate::ids::PluginName;

@@ -1,6 +1,7 @@
 //! `kind: gc`: removes an orchestrator's nodes whose machines are gone, and reports machines without a node.
 
-use super::field::Field;
+use types::field::Field;
+
 use super::source::Observer;
 use super::spec::{Kind, Relations};
 use crate::time::Millis;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::field::Field;
+use types::field::Field;
+
 use super::source::GroupSource;
 use super::spec::{Kind, Relations};
 use crate::ids::PluginName;

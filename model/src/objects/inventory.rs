@@ -1,6 +1,7 @@
 //! `kind: inventory`: a read-only view of instances.
 
-use super::field::Field;
+use types::field::Field;
+
 use super::source::Observer;
 use super::spec::{Kind, Relations};
 

@@ -5,8 +5,8 @@ use std::fmt;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
+use types::field::Field;
 
-use super::field::Field;
 use crate::group::spec::{Allocation, GroupSpec, Healing, SpecError, Template, Updating};
 use crate::ids::{GroupId, ObjectKey, PluginName};
 use crate::part::{Opaque, Part};

@@ -1,8 +1,8 @@
 //! `kind: pool`: a number of instances of one spec, without a flavor.
 
 use serde_json::Value;
+use types::field::Field;
 
-use super::field::Field;
 use super::owned;
 use super::resource::is_data_type;
 use super::source::Observer;

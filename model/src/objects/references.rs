@@ -1,6 +1,7 @@
 //! Checks the references to resources in the spec of an object.
 
-use super::field::Field;
+use types::field::Field;
+
 use super::reference::scan;
 use super::spec::Relations;
 use crate::ids::ObjectKey;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use types::field::Field;
 
-use super::field::Field;
 use super::source::Observer;
 use super::spec::{Kind, Relations};
 use super::{owned, reference};

@@ -1,6 +1,7 @@
 //! Where a spec gets instances from: a group, or the listing of a plugin.
 
-use super::field::Field;
+use types::field::Field;
+
 use super::owned;
 use crate::ids::{GroupId, ObjectKey, ObjectKind, PluginName};
 use crate::planner::observed::Item;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use types::field::{Field, Notes};
 use types::reference::Target;
 
-use super::field::{Field, Notes};
 use crate::ids::{ObjectKey, PluginName};
 use crate::part::Opaque;
 

@@ -16,11 +16,11 @@ use spi::{Error, Location, Setup};
 use types::{Description, Template};
 
 pub use async_trait::async_trait;
-pub use model::objects::cluster::{CONTROL_PLANE, Cluster, ImageSource, NodePool, Orchestrator};
 pub use offers::{Offer, Price, TypeChoice};
+pub use types::cluster::{
+    CLUSTER_TAG, CONTROL_PLANE, Cluster, ImageSource, NodePool, Orchestrator, group_name,
+};
 
-/// Every machine and resource of a cluster has this tag, with the cluster's name. It is also the plugin's `namespace`, if it has that option.
-pub const CLUSTER_TAG: &str = "infrakit.part-of";
 /// The name of the resource that balances the APIs. Its description must have `Addresses`.
 pub const LOAD_BALANCER: &str = "api";
 /// The names of the resources that contain `Access.From` begin with this. They must change in place, and refer only to IDs.
@@ -33,11 +33,6 @@ pub const KUBERNETES_PORT: u16 = 6443;
 /// The ports of the control plane that `Access.From` may reach, besides SSH.
 pub fn api_ports(cluster: &Cluster) -> &'static [u16] {
     if cluster.is_kubernetes() { &[KUBERNETES_PORT, MANAGER_PORT] } else { &[MANAGER_PORT] }
-}
-
-/// The name of a pool's group.
-pub fn group_name(cluster: &str, pool: &str) -> String {
-    format!("{cluster}-{pool}")
 }
 
 /// How a group or an ingress refers to a resource of [`Layout::resources`]. `path` is such as `network/ID`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::pool::check_name;
-use crate::objects::field::Field;
+use crate::field::Field;
 use crate::time::Millis;
 
 const MAX_WEBHOOKS: usize = 8;

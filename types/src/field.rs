@@ -15,7 +15,7 @@ use crate::time::Millis;
 const MAX_INHERITED_BYTES: usize = 512 << 10;
 
 #[derive(Default)]
-pub(super) struct Notes {
+pub struct Notes {
     problems: RefCell<Vec<Problem>>,
     warnings: RefCell<Vec<Problem>>,
     /// The paths of the unknown fields that are ignored.
@@ -26,16 +26,16 @@ pub(super) struct Notes {
 
 impl Notes {
     /// For a new spec.
-    pub(super) fn with_limit() -> Self {
+    pub fn with_limit() -> Self {
         Self { inheritable: Cell::new(Some(MAX_INHERITED_BYTES)), ..Self::default() }
     }
 
     /// The problems and the warnings.
-    pub(super) fn into_lists(self) -> (Vec<Problem>, Vec<Problem>) {
+    pub fn into_lists(self) -> (Vec<Problem>, Vec<Problem>) {
         (self.problems.into_inner(), self.warnings.into_inner())
     }
 
-    pub(super) fn into_ignored_paths(self) -> Vec<String> {
+    pub fn into_ignored_paths(self) -> Vec<String> {
         self.ignored.into_inner()
     }
 }
@@ -43,13 +43,13 @@ impl Notes {
 /// A value of a spec, which may be absent.
 #[derive(Clone)]
 pub struct Field<'a> {
-    pub(super) value: &'a Value,
+    pub value: &'a Value,
     path: String,
     notes: &'a Notes,
 }
 
 impl<'a> Field<'a> {
-    pub(super) fn root(value: &'a Value, notes: &'a Notes) -> Self {
+    pub fn root(value: &'a Value, notes: &'a Notes) -> Self {
         Self { value, path: String::new(), notes }
     }
 
@@ -61,11 +61,11 @@ impl<'a> Field<'a> {
         }
     }
 
-    pub(super) fn wrong(&self, what: impl Into<String>, remedy: impl Into<String>) {
+    pub fn wrong(&self, what: impl Into<String>, remedy: impl Into<String>) {
         self.note(&self.notes.problems, what.into(), remedy.into());
     }
 
-    pub(super) fn warn(&self, what: impl Into<String>, remedy: impl Into<String>) {
+    pub fn warn(&self, what: impl Into<String>, remedy: impl Into<String>) {
         self.note(&self.notes.warnings, what.into(), remedy.into());
     }
 
@@ -82,17 +82,17 @@ impl<'a> Field<'a> {
         Self { value, path: excerpt(&format!("{}{dot}{}", self.path, excerpt(key))), notes: self.notes }
     }
 
-    pub(super) fn get(&self, name: &str) -> Self {
+    pub fn get(&self, name: &str) -> Self {
         let found =
             self.value.as_object().and_then(|it| it.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)));
         found.map_or_else(|| self.child(name, &Value::Null), |(key, value)| self.child(key, value))
     }
 
-    pub(super) fn is_absent(&self) -> bool {
+    pub fn is_absent(&self) -> bool {
         self.value.is_null()
     }
 
-    pub(super) fn required(self) -> Self {
+    pub fn required(self) -> Self {
         if self.is_absent() {
             self.wrong("this field is required", "add it");
         }
@@ -100,7 +100,7 @@ impl<'a> Field<'a> {
     }
 
     /// This field, or the default if it is absent.
-    pub(super) fn or(self, default: Self) -> Self {
+    pub fn or(self, default: Self) -> Self {
         if !self.is_absent() || default.is_absent() {
             return self;
         }
@@ -126,7 +126,7 @@ impl<'a> Field<'a> {
     }
 
     /// Checks the keys of a map. Docker's InfraKit ignored unknown keys, so only a likely typo is refused.
-    pub(super) fn with_keys(self, known: &[&[&str]]) -> Self {
+    pub fn with_keys(self, known: &[&[&str]]) -> Self {
         let (known, mut seen) = (known.concat(), Vec::new());
         for (key, field) in self.entries() {
             match known.iter().find(|it| it.eq_ignore_ascii_case(key)) {
@@ -146,7 +146,7 @@ impl<'a> Field<'a> {
     }
 
     /// The same for a kind that Docker's InfraKit did not have: every unknown key is refused.
-    pub(super) fn with_only(self, known: &[&str]) -> Self {
+    pub fn with_only(self, known: &[&str]) -> Self {
         for (key, field) in self.entries() {
             if !known.iter().any(|it| it.eq_ignore_ascii_case(key)) && nearest(key, known).is_none() {
                 field.wrong(format!("unknown field `{key}`"), format!("known fields: {}", known.join(", ")));
@@ -168,50 +168,50 @@ impl<'a> Field<'a> {
         value
     }
 
-    pub(super) fn entries(&self) -> Vec<(&'a str, Self)> {
+    pub fn entries(&self) -> Vec<(&'a str, Self)> {
         let map = self.typed("a map", Value::as_object);
         map.into_iter().flatten().map(|(key, value)| (key.as_str(), self.child(key, value))).collect()
     }
 
-    pub(super) fn items(&self) -> Vec<Self> {
+    pub fn items(&self) -> Vec<Self> {
         let item = |(at, value)| Self { value, path: format!("{}[{at}]", self.path), notes: self.notes };
         self.typed("a list", Value::as_array).into_iter().flatten().enumerate().map(item).collect()
     }
 
     /// An empty string counts as absent.
-    pub(super) fn text(&self) -> Option<String> {
+    pub fn text(&self) -> Option<String> {
         self.typed("a string", Value::as_str).filter(|it| !it.is_empty()).map(str::to_owned)
     }
 
-    pub(super) fn texts(&self) -> Vec<String> {
+    pub fn texts(&self) -> Vec<String> {
         self.items().iter().filter_map(Self::text).collect()
     }
 
     /// A map with any content, or null.
-    pub(super) fn map(&self) -> Value {
+    pub fn map(&self) -> Value {
         self.typed("a map", Value::as_object).cloned().map_or(Value::Null, Value::Object)
     }
 
-    pub(super) fn flag(&self) -> Option<bool> {
+    pub fn flag(&self) -> Option<bool> {
         self.typed("true or false", Value::as_bool)
     }
 
-    pub(super) fn number(&self, min: u32, max: u32) -> Option<u32> {
+    pub fn number(&self, min: u32, max: u32) -> Option<u32> {
         let in_range = |it: &Value| u32::try_from(it.as_u64()?).ok().filter(|it| (min..=max).contains(it));
         self.typed(&format!("a whole number from {min} to {max}"), in_range)
     }
 
-    pub(super) fn positive(&self) -> Option<f64> {
+    pub fn positive(&self) -> Option<f64> {
         self.typed("a number above 0", |it| it.as_f64().filter(|it| *it > 0.0))
     }
 
     /// A duration that may be zero.
-    pub(super) fn delay(&self, default: Millis) -> Millis {
+    pub fn delay(&self, default: Millis) -> Millis {
         if self.is_absent() { default } else { self.duration().unwrap_or_default() }
     }
 
     /// A text such as `5s`, or a number of nanoseconds. Zero counts as absent.
-    pub(super) fn duration(&self) -> Option<Millis> {
+    pub fn duration(&self) -> Option<Millis> {
         let read = |it: &Value| match it {
             Value::String(text) => Millis::parse_go(text).ok(),
             other => {
@@ -223,14 +223,14 @@ impl<'a> Field<'a> {
     }
 
     /// One of these words, in any case.
-    pub(super) fn choice(&self, words: &[&'static str]) -> Option<&'static str> {
+    pub fn choice(&self, words: &[&'static str]) -> Option<&'static str> {
         let read = |it: &Value| {
             words.iter().copied().find(|word| it.as_str().is_some_and(|it| it.eq_ignore_ascii_case(word)))
         };
         self.typed(&format!("one of {}", words.join(", ")), read)
     }
 
-    pub(super) fn tags(&self) -> Tags {
+    pub fn tags(&self) -> Tags {
         let scalar = |it: &Value| match it {
             Value::String(text) => Some(text.clone()),
             Value::Number(_) | Value::Bool(_) => Some(it.to_string()),
@@ -242,7 +242,7 @@ impl<'a> Field<'a> {
     }
 
     /// The name of a plugin, which is required.
-    pub(super) fn plugin(self) -> PluginName {
+    pub fn plugin(self) -> PluginName {
         let field = self.required();
         let name = field.typed("the name of a plugin", Value::as_str);
         if let Some(Err(why)) = name.map(PluginName::check) {
@@ -252,7 +252,7 @@ impl<'a> Field<'a> {
     }
 
     /// Calls `visit` with every string at any depth.
-    pub(super) fn each_text(&self, visit: &mut impl FnMut(&Self, &str)) {
+    pub fn each_text(&self, visit: &mut impl FnMut(&Self, &str)) {
         match self.value {
             Value::String(text) => visit(self, text),
             Value::Array(_) => self.items().iter().for_each(|it| it.each_text(visit)),

@@ -125,15 +125,12 @@ impl Cluster {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::{Requirement, check_change};
     use super::*;
-    use crate::objects::{check, key};
 
     fn cluster(provider: Value, from: &[&str]) -> Cluster {
         let properties =
             json!({"Swarm": {}, "Provider": provider, "Access": {"SSHKey": "key.pub", "From": from}});
-        let options = json!({"Resolved": {Cluster::HOST_FIREWALL: "true"}});
-        check(key("cluster/prod").unwrap(), properties, options).unwrap().0.read(Cluster::read)
+        Cluster::from_properties(&properties)
     }
 
     #[test]
@@ -159,45 +156,6 @@ mod tests {
         for part in ["7701", "203.0.113.7"] {
             assert!(cluster.host_firewall_rules(true).contains(part));
             assert!(!cluster.host_firewall_rules(false).contains(part));
-        }
-    }
-
-    #[test]
-    fn a_hardened_cluster_needs_every_manager_at_level_5() {
-        for (layout, level) in [("1", 4), (Cluster::HARDENED_LAYOUT, 5)] {
-            let properties =
-                json!({"Swarm": {}, "Provider": {"Plugin": "google"}, "Access": {"SSHKey": "key.pub"}});
-            let options = json!({"Resolved": {Cluster::LAYOUT: layout}});
-            let (spec, _) = check(key("cluster/prod").unwrap(), properties, options).unwrap();
-            let objects = vec![crate::objects::change::ObjectDeclaration {
-                spec,
-                if_revision: None,
-                confirmed: Default::default(),
-                allow_data_loss: false,
-                lost_parts: Vec::new(),
-                repair: false,
-                imports: Vec::new(),
-            }];
-            let change = crate::Change::DeclareObjects {
-                objects,
-                groups: Vec::new(),
-                origin: Default::default(),
-                prune: None,
-                renames: Default::default(),
-            };
-            assert_eq!(change.level(), level);
-        }
-    }
-
-    #[test]
-    fn new_sources_need_a_client_that_updates_the_machines() {
-        let old = cluster(json!({"Plugin": "google"}), &["203.0.113.7"]);
-        assert_eq!(check_change(&old, &old), Ok([].into()));
-        for new in [
-            cluster(json!({"Plugin": "google"}), &[]),
-            cluster(json!({"Plugin": "google", "Network": "198.51.100.0/24"}), &["203.0.113.7"]),
-        ] {
-            assert_eq!(check_change(&old, &new), Ok([Requirement::FirewallUpdated].into()));
         }
     }
 }

@@ -4,7 +4,6 @@
 use serde_json::Value;
 
 use super::{Cluster, Orchestrator};
-use crate::group::spec::{Allocation, GroupSpec};
 use crate::problem::counted;
 
 /// The prefix length of each Node's part of the pod range, unless the controller manager has another one.
@@ -29,13 +28,6 @@ impl RangeShortage {
         let excess = |it: &Self| it.machines - it.capacity;
         earlier.iter().filter(|it| it.field == self.field).all(|it| excess(self) > excess(it))
     }
-}
-
-/// The most machines that a group of this size can have: its autoscaler's maximum, and the surge of a rollout.
-pub fn peak_machines(spec: &GroupSpec, size: usize) -> u64 {
-    let largest = spec.size_limits.max.unwrap_or(size as u32);
-    let surge = if largest == 0 { 0 } else { spec.updating.disruption(&Allocation::Size(largest)).surge };
-    u64::from(largest) + surge as u64
 }
 
 impl Cluster {

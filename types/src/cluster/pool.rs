@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::group::spec::GroupSpec;
-use crate::objects::field::Field;
+use crate::field::Field;
+use crate::limits::MAX_MEMBERS;
 use crate::problem::excerpt;
 use crate::tags::Tags;
 use crate::time::Millis;
@@ -158,9 +158,9 @@ impl NodePool {
                 "write `Size: 2`, or `Min: 2, Max: 10` to autoscale",
             );
         }
-        let size = match max.number(1, GroupSpec::MOST_MEMBERS) {
+        let size = match max.number(1, MAX_MEMBERS) {
             Some(max) => PoolSize::Autoscaled { min: min.number(0, max).unwrap_or(0), max },
-            None => PoolSize::Fixed(size.number(0, GroupSpec::MOST_MEMBERS).unwrap_or(0)),
+            None => PoolSize::Fixed(size.number(0, MAX_MEMBERS).unwrap_or(0)),
         };
         Self::read(name, size, &it, cluster)
     }

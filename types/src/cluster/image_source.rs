@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::Opaque;
-use crate::objects::field::Field;
+use crate::field::Field;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageSource {

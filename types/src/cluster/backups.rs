@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::objects::field::Field;
+use crate::field::Field;
 use crate::time::Millis;
 
 const MIN_INTERVAL: Millis = Millis::seconds(60);
