@@ -1,6 +1,7 @@
 //! The configuration of a member.
 
 mod fingerprint;
+mod reader;
 
 use crate::part::Part;
 

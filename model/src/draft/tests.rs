@@ -32,6 +32,20 @@ fn specs(text: &str) -> Vec<GroupSpec> {
     }
 }
 
+#[test]
+fn a_plugin_finds_the_same_templates_in_every_form_of_a_group() {
+    let body = "{Allocation: {Size: 1}, instance: {plugin: terraform@1, Properties: {b: 1.50, a: [x]}}, Flavor: {Plugin: vanilla}}";
+    for text in [
+        WEB.to_owned(),
+        format!("{WEB}---\n{{kind: group, metadata: {{name: group/db}}, properties: {body}}}"),
+        format!("{{ID: web, Properties: {body}}}"),
+        format!("[{{Plugin: group, Properties: {{ID: web, Properties: {body}}}}}]"),
+    ] {
+        let expected = Vec::from_iter(specs(&text).into_iter().map(|spec| (spec.id, spec.template)));
+        assert_eq!(crate::Template::read_groups("f", text.as_bytes()), Ok(expected), "{text}");
+    }
+}
+
 fn problems(text: &str) -> String {
     read("web.yaml", text.as_bytes(), Yaml::Unsaid).expect_err("this should be refused").to_string()
 }

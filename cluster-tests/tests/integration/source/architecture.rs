@@ -16,7 +16,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-kit", &["infrakit-types", "infrakit-http", "infrakit-spi"]),
     ("infrakit-images", &["infrakit-types", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-aws-session", &["infrakit-types", "infrakit-spi", "infrakit-kit"]),
-    ("infrakit-blueprint", &["infrakit-types", "infrakit-model", "infrakit-spi"]),
+    ("infrakit-blueprint", &["infrakit-types", "infrakit-spi"]),
     ("infrakit-cloud", &["infrakit-types", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-bucket", &["infrakit-spi", "infrakit-kit", "infrakit-aws-session", "infrakit-cloud"]),
     (
@@ -103,14 +103,6 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Every plugin.
 const PLUGIN: &str = "infrakit-{instance,flavor,data,balancer}-*";
 
-/// The plugins that may also import `model`: three need a cluster's spec for their blueprint or its tests, and `terraform` reads group specs.
-const PLUGINS_WITH_MODEL: [&str; 4] = [
-    "infrakit-instance-aws",
-    "infrakit-instance-docker",
-    "infrakit-instance-ssh",
-    "infrakit-instance-terraform",
-];
-
 /// The row of a crate.
 fn row(name: &str) -> &str {
     let plugins = ["infrakit-instance-", "infrakit-flavor-", "infrakit-data-", "infrakit-balancer-"];
@@ -135,17 +127,21 @@ fn every_crate_imports_only_what_its_room_may() {
         let (_, allowed) =
             ARROWS.iter().find(|(name, _)| *name == row(&package.name)).expect("checked above");
         // Even a dev-dependency would recompile a plugin's tests after every edit of the planner.
-        let is_plugin_code = package.manifest_path.starts_with(metadata.workspace_root.join("plugins"));
-        if is_plugin_code && package.dependencies.iter().any(|it| it.name == "infrakit-model") {
-            let may =
-                allowed.contains(&"infrakit-model") || PLUGINS_WITH_MODEL.contains(&package.name.as_str());
-            assert!(may, "{} may not import infrakit-model, not even in its tests", package.name);
+        let plugins = metadata.workspace_root.join("plugins");
+        if package.manifest_path.starts_with(&plugins) {
+            for dependency in &package.dependencies {
+                let is_outside = dependency.path.as_ref().is_some_and(|path| !path.starts_with(&plugins));
+                let name = dependency.name.as_str();
+                assert!(
+                    !is_outside || matches!(name, "infrakit-types" | "infrakit-template"),
+                    "{} may not import {name}, not even in its tests",
+                    package.name
+                );
+            }
         }
         for dependency in package.dependencies.iter().filter(|it| it.kind == DependencyKind::Normal) {
             let name = dependency.name.as_str();
-            let is_exception =
-                name == "infrakit-model" && PLUGINS_WITH_MODEL.contains(&package.name.as_str());
-            if ours.contains(name) && !is_exception {
+            if ours.contains(name) {
                 assert!(allowed.contains(&row(name)), "{} may not import {name}", package.name);
             }
             if matches!(package.name.as_str(), "infrakit-types" | "infrakit-model") {

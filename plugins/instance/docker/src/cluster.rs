@@ -9,9 +9,9 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use blueprint::{Blueprint, Cluster, Features, Layout, Machines, NodePool, PluginSettings, wrong};
-use model::objects::cluster::BackupLocation;
 use serde_json::{Value, json};
 use spi::{Error, Setup};
+use types::cluster::BackupLocation;
 use types::versions::numbers;
 
 use host::Host;

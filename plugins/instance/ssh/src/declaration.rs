@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
+use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::ssh_keys::{KeyError, PublicKey};
 use spi::{Error, Location, NotMade};
@@ -12,7 +13,7 @@ use types::problem::excerpt;
 /// Every host stores a copy of every record, and each session needs four file descriptors.
 const MAX_HOSTS: usize = 100;
 
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Deserialize, JsonSchema)]
 pub(crate) struct DeclaredHost {
     pub(crate) name: String,
     pub(crate) address: String,
@@ -28,7 +29,7 @@ pub(crate) struct DeclaredHost {
 }
 
 /// An account on an SSH server.
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Deserialize, JsonSchema)]
 pub(crate) struct Login {
     pub(crate) address: String,
     port: Option<NonZeroU16>,
@@ -109,7 +110,8 @@ fn is_address(text: &str) -> bool {
 pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
     let invalid = |why: String| NotMade::Options(format!("hosts: {why}"));
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
-    let hosts = spi::properties::read_file(file, &bytes, model::draft::hosts_schema(), &equivalent);
+    let schema = spi::json_schema::<Vec<DeclaredHost>>();
+    let hosts = spi::properties::read_file(file, &bytes, &schema, &equivalent);
     checked(file, hosts.map_err(|it| invalid(it.to_string()))?).map_err(|it| invalid(it.message))
 }
 

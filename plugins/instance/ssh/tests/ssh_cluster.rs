@@ -1,7 +1,6 @@
 //! The plugin's part of a `cluster`, as far as it needs no host.
 
 use blueprint::{Blueprint, Cluster};
-use model::objects;
 use serde_json::{Value, json};
 use spi::Setup;
 use ssh::ClusterBlueprint;
@@ -23,10 +22,7 @@ fn cluster(last: &Value) -> Cluster {
         "Workers": {"general": {"Min": 2, "Max": 4}},
         "Access": {"SSHKey": "key.pub"},
     });
-    objects::check(objects::key("cluster/prod").unwrap(), properties, Value::Null)
-        .unwrap()
-        .0
-        .read(Cluster::read)
+    Cluster::from_properties(&properties)
 }
 
 #[test]

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use model::{GroupSpec, draft};
 use serde::Deserialize;
 use serde_json::Value;
 use spi::{Call, Class, Error, InstanceSpec};
-use types::InstanceId;
 use types::document::{self, Yaml};
 use types::tags::{self, Tags};
+use types::{GroupId, InstanceId, Template};
 
 use crate::applier::Applier;
 use crate::compose::compose;
@@ -60,18 +59,20 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Import>, Error> {
         failed(path, &all.join("; "))
     })?;
     let group = path.parent().unwrap_or(Path::new("")).join(&written.group);
-    let draft = draft::read(&group.display().to_string(), &text(&group)?, Yaml::Unsaid);
-    let draft = draft.map_err(|problems| Error::invalid(problems.to_string()))?;
-    let [spec] = &draft.specs[..] else {
+    let groups = Template::read_groups(&group.display().to_string(), &text(&group)?);
+    let groups = groups.map_err(|problems| Error::invalid(problems.to_string()))?;
+    let [(id, template)] = &groups[..] else {
         return Err(failed(&group, &"the file must declare exactly one group"));
     };
-    let imports =
-        written.machines.into_iter().map(|it| import(spec, it).map_err(|error| failed(path, &error)));
+    let imports = written
+        .machines
+        .into_iter()
+        .map(|machine| import(id, template, machine).map_err(|error| failed(path, &error)));
     imports.collect()
 }
 
-fn import(group: &GroupSpec, machine: Machine) -> Result<Import, Error> {
-    let properties = &group.template.instance.properties;
+fn import(group: &GroupId, template: &Template, machine: Machine) -> Result<Import, Error> {
+    let properties = &template.instance.properties;
     let mut fragment: Fragment = spi::properties::read_opaque("terraform", properties)?;
     for (name, id) in &machine.resources {
         let found =
@@ -86,8 +87,8 @@ fn import(group: &GroupSpec, machine: Machine) -> Result<Import, Error> {
         arguments.insert(ID.to_owned(), Value::from(id.as_str()));
     }
     let tags = Tags::from([
-        (tags::GROUP.to_owned(), group.id.to_string()),
-        (tags::CONFIG_HASH.to_owned(), group.template.fingerprint()),
+        (tags::GROUP.to_owned(), group.to_string()),
+        (tags::CONFIG_HASH.to_owned(), template.fingerprint()),
     ]);
     let spec = InstanceSpec {
         properties: properties.clone(),

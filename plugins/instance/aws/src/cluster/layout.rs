@@ -270,8 +270,6 @@ fn image_source(cluster: &Cluster, pool: &NodePool) -> Option<(String, ImageSour
 
 #[cfg(test)]
 mod tests {
-    use model::objects::{check, key};
-
     use super::*;
 
     #[test]
@@ -283,8 +281,11 @@ mod tests {
                 "Workers": {"general": {"Max": max}},
                 "Access": {"SSHKey": "key.pub"},
             });
-            let (spec, _) = check(key("cluster/prod").unwrap(), properties, Value::Null).unwrap();
-            assert_eq!(subnet_shortage(&spec.read(Cluster::read), zones).is_some(), expected, "{max}");
+            assert_eq!(
+                subnet_shortage(&Cluster::from_properties(&properties), zones).is_some(),
+                expected,
+                "{max}"
+            );
         }
     }
 }
