@@ -286,7 +286,7 @@ pub(crate) async fn serve_built_in(
     let cannot = |why: String| Failure::new(format!("cannot start plugin `{name}`")).cause(why);
     let kind = builtin::kind(name).ok_or_else(|| cannot("it is not a built-in plugin".to_owned()))?;
     // What the environment says of plugins is meant for others.
-    let made = kind.plugin(name, directory, options, |_| None).await;
+    let made = builtin::plugin(kind, name, directory, options, |_| None).await;
     let plugin = made.map_err(|error| cannot(error.to_string()))?;
     spi::serve(directory, name, plugin).map_err(|error| cannot(error.to_string()))
 }

@@ -5,6 +5,7 @@ mod boot_log;
 mod boot_service;
 mod boot_status;
 mod call;
+mod cluster_provider;
 mod creation;
 mod inspect;
 mod joining;

@@ -65,7 +65,7 @@ impl Served {
                 continue;
             };
             let cannot_start = || format!("cannot start plugin `{name}`");
-            let made = kind.plugin(name, directory, own, |name| std::env::var(name).ok()).await;
+            let made = builtin::plugin(kind, name, directory, own, |name| std::env::var(name).ok()).await;
             let plugin = made.map_err(|error| match error {
                 NotMade::Options(why) => Failure::usage(why),
                 NotMade::Failed(why) => Failure::new(cannot_start()).cause(why),

@@ -1,11 +1,11 @@
 //! Assembles the documents of a cluster: the cluster itself, a resource object, and a group and an autoscaler for each pool.
 
-use blueprint::{CLUSTER_TAG, ImageSource, Layout, Machines, NodePool, group_name};
 use model::Problem;
 use model::draft::{self, Yaml};
-use model::objects::cluster::PoolSize;
+use model::objects::cluster::{CLUSTER_TAG, ImageSource, NodePool, PoolSize, group_name};
 use model::objects::reference;
 use serde_json::{Value, json};
+use spi::blueprint::{Layout, Machines};
 
 use crate::error::Error;
 use crate::input::Input;

@@ -1,6 +1,6 @@
 //! The orchestrator's flavor of a pool, with the boot service and the add-ons.
 
-use blueprint::{NodePool, Orchestrator};
+use model::objects::cluster::{NodePool, Orchestrator};
 use serde_json::{Map, Value, json};
 
 use crate::input::Input;

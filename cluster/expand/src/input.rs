@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use blueprint::{Cluster, Features, PluginSettings};
 use model::Opaque;
+use model::objects::cluster::Cluster;
 use serde_json::Value;
 use spi::PluginSchemas;
+use spi::blueprint::{Features, PluginSettings};
 
 /// A cluster, and what its provider and the running groups contribute to it. All of it is data, so a provider may be in another process.
 #[derive(Clone, Copy)]

@@ -2,8 +2,8 @@
 //!
 //! The expansion is a pure function. The caller does everything that needs a file, a provider or a clock:
 //!
-//! 1. Complete the cluster's `Resolved`, with [`resolved`], [`release`] and the provider's `Blueprint::resolve`.
-//! 2. Get the provider's layout from `Blueprint::layout`.
+//! 1. Complete the cluster's `Resolved`, with [`resolved`], [`release`] and the provider's `ClusterProvider::resolve`.
+//! 2. Get the provider's layout from `ClusterProvider::layout`.
 //! 3. Call [`Input::expand`], and read the documents like those of any spec file.
 //!
 //! The groups' templates are a stored format: another output for the same input replaces the machines of running clusters. To change

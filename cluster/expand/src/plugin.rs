@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use blueprint::CLUSTER_TAG;
+use model::objects::cluster::CLUSTER_TAG;
 use serde_json::{Value, json};
 use spi::boot::FILES_DIR;
 

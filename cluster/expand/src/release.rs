@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use blueprint::{Cluster, NodePool};
+use model::objects::cluster::{Cluster, NodePool};
 use serde_json::{Value, json};
 
 use crate::input::Input;

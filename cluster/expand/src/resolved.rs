@@ -2,7 +2,8 @@
 //!
 //! An entry is decided once and then stored, so that neither a later file nor a later release replaces the machines by accident.
 
-use blueprint::{Cluster, Features};
+use model::objects::cluster::Cluster;
+use spi::blueprint::Features;
 
 /// The authorized SSH keys, one on each line.
 pub const SSH_KEY: &str = Cluster::SSH_KEY;

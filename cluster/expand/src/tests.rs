@@ -1,8 +1,9 @@
 use std::collections::BTreeMap;
 
-use blueprint::{Cluster, Features, Layout, PluginSettings};
 use model::draft::{self, Yaml};
+use model::objects::cluster::Cluster;
 use serde_json::{Value, json};
+use spi::blueprint::{Features, Layout, PluginSettings};
 
 use crate::{Error, Expansion, Input, resolved};
 

@@ -14,6 +14,21 @@ use model::{InstanceRef, Outcome, Problem};
 
 use super::Plugins;
 
+fn redacted(redactor: &Redactor, text: &str) -> String {
+    hide_in_message(&redactor.redacted(text))
+}
+
+pub(super) fn redacted_error(redactor: &Redactor, error: spi::Error) -> spi::Error {
+    let redact = |problem: Problem| Problem {
+        path: redacted(redactor, &problem.path),
+        what: redacted(redactor, &problem.what),
+        remedy: redacted(redactor, &problem.remedy),
+        place: problem.place,
+    };
+    let problems = error.problems.into_iter().map(redact).collect();
+    spi::Error { message: redacted(redactor, &error.message), problems, class: error.class }
+}
+
 impl Plugins {
     pub(super) fn redactor(&self) -> Arc<Redactor> {
         let secrets = self.secrets.borrow().state.secrets.clone();
@@ -27,7 +42,7 @@ impl Plugins {
     }
 
     pub(crate) fn redact(&self, text: &str) -> String {
-        if text.is_empty() { String::new() } else { hide_in_message(&self.redactor().redacted(text)) }
+        if text.is_empty() { String::new() } else { redacted(&self.redactor(), text) }
     }
 
     /// For the secrets that a member may have been given. A log that hid any other would confirm a guess of that secret.
@@ -54,14 +69,7 @@ impl Plugins {
     }
 
     pub(super) fn redact_error(&self, error: spi::Error) -> spi::Error {
-        let problem = |it: Problem| Problem {
-            path: self.redact(&it.path),
-            what: self.redact(&it.what),
-            remedy: self.redact(&it.remedy),
-            place: it.place,
-        };
-        let problems = error.problems.into_iter().map(problem).collect();
-        spi::Error { message: self.redact(&error.message), problems, class: error.class }
+        redacted_error(&self.redactor(), error)
     }
 
     pub(super) fn redact_outcome(&self, outcome: Outcome) -> Outcome {

@@ -51,6 +51,7 @@ pub static ALL: &[Extension] = &[
     per_plugin(id::EVENT, &[INSTANCE], Always),
     per_plugin(id::PREFLIGHT, &[INSTANCE], Always),
     per_plugin(id::RECONFIGURE, &[INSTANCE], Always),
+    per_plugin(id::BLUEPRINT, &[INSTANCE], Never("a cluster's network belongs to one provider")),
     per_type(id::ENCODED_SECRETS, &[INSTANCE, FLAVOR], Always),
     per_type(id::UPDATE, &[FLAVOR], Always),
     per_type(id::MAINTENANCE, &[FLAVOR], Always),

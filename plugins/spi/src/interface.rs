@@ -1,6 +1,7 @@
 //! The interfaces of the protocol, a file each: contract, messages, server and client. And their names and versions.
 
 pub(crate) mod balancer;
+pub mod blueprint;
 pub(crate) mod controller;
 pub(crate) mod event;
 pub(crate) mod flavor;
@@ -18,6 +19,7 @@ pub(crate) mod stack;
 pub(crate) mod updatable;
 
 pub use balancer::ID as BALANCER;
+pub use blueprint::ID as BLUEPRINT;
 pub use controller::ID as CONTROLLER;
 pub use event::ID as EVENT;
 pub use flavor::ID as FLAVOR;

@@ -98,7 +98,8 @@ impl Kind {
         Ok(made.with_schema(self.name, self.schema))
     }
 
-    fn setup(
+    /// What [`plugin`](Self::plugin) makes a plugin of: the given options, and then those from the environment.
+    pub fn setup(
         &self,
         name: &str,
         directory: &Path,

@@ -138,6 +138,7 @@ pub use error::{Class, Error, HELD_BY_WORKLOADS, STILL_RUNNING};
 pub use file::{AtomicFile, read_limited, read_text, replace_file, write_atomically};
 pub use finding::Finding;
 pub use interface::balancer::{Backend, BackendState, BalancerFeatures, BalancerState, Balancers, from_l4};
+pub use interface::blueprint;
 pub use interface::controller::{Controller, Enforced};
 pub use interface::event::{Event, Events};
 pub use interface::flavor::{Flavors, Index, Source, Verdict};

@@ -33,9 +33,9 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-blueprint",
         ],
     ),
-    ("infrakit-builtin", &["infrakit-spi", "infrakit-blueprint", PLUGIN]),
+    ("infrakit-builtin", &["infrakit-types", "infrakit-spi", "infrakit-blueprint", PLUGIN]),
     ("infrakit-api", &["infrakit-model"]),
-    ("infrakit-cluster-expand", &["infrakit-model", "infrakit-spi", "infrakit-blueprint"]),
+    ("infrakit-cluster-expand", &["infrakit-model", "infrakit-spi"]),
     (
         "infrakit-manager",
         &[

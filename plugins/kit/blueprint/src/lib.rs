@@ -1,6 +1,7 @@
 //! A provider's part of the kind `cluster`: its network, its firewall and the properties of its machines.
 //!
-//! Only the command line calls a [`Blueprint`], so the managers know no provider. Like `kit`, this crate is internal.
+//! The command line calls a [`Blueprint`] directly. The managers know no provider, and reach the part that they need through
+//! [`spi::blueprint`]. Like `kit`, this crate is internal.
 
 #![warn(missing_docs)]
 
@@ -17,6 +18,7 @@ use types::{Description, Template};
 
 pub use async_trait::async_trait;
 pub use offers::{Offer, Price, TypeChoice};
+pub use spi::blueprint::{Features, Layout, Machines, PluginSettings};
 pub use types::cluster::{
     CLUSTER_TAG, CONTROL_PLANE, Cluster, ImageSource, NodePool, Orchestrator, group_name,
 };
@@ -73,7 +75,8 @@ pub trait Blueprint: Send + Sync {
     /// Checks the location, types and images with the provider, and adds what [`Blueprint::layout`] needs to `cluster.resolved`.
     ///
     /// It creates nothing, and changes no entry that exists. If no entry is missing, it must not call the provider, so that a resize
-    /// needs no credentials. Keys begin with the plugin's name. `setup` has the options of the plugin on this machine.
+    /// needs no credentials. Keys begin with the plugin's name. `setup` has the options of the plugin on this machine, which may
+    /// be a manager's.
     async fn resolve(&self, _name: &str, _cluster: &mut Cluster, _setup: &Setup) -> Result<(), Error> {
         Ok(())
     }
@@ -128,105 +131,12 @@ pub struct SavedLogin {
     pub variables: BTreeMap<&'static str, String>,
 }
 
-/// What a provider supports. The manual's table is generated from these.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Features {
-    /// An example of `Provider.Location`, which is then required.
-    pub location: Option<&'static str>,
-    /// The `Type` of a starter. If it has entries, that field is required.
-    pub machine_types: &'static [&'static str],
-    /// The default of `Image`, if that field is supported.
-    pub image: Option<&'static str>,
-    /// It creates the machines' network.
-    pub network: bool,
-    /// It has a firewall outside the machines, which enforces `Access.From` and `Access.PublicPorts`.
-    pub firewall: bool,
-    /// `ControlPlane.LoadBalancer`.
-    pub load_balancer: bool,
-    /// `Spot`.
-    pub spot: bool,
-    /// `Kubernetes.CloudController`.
-    pub cloud_controller: bool,
-    /// `Provider.Hosts`, which is then required. Such machines have a login already, and get no further user.
-    pub hosts: bool,
-}
-
-impl Features {
-    /// Whether the machines of a hardened cluster close its ports themselves, because others may reach their network.
-    pub fn needs_host_firewall(&self) -> bool {
-        !self.firewall && !self.network
-    }
-
-    /// Whether it supports `Access.From`.
-    pub fn limits_sources(&self) -> bool {
-        self.firewall || self.needs_host_firewall()
-    }
-
-    /// Whether `Access.From` is required. In an existing network, a file without it leaves SSH open.
-    pub fn requires_sources(&self) -> bool {
-        self.firewall && self.network
-    }
-}
-
-/// How the provider's plugin runs, both on the operator's machine and beside the managers.
-#[derive(Debug, Clone, Default)]
-pub struct PluginSettings {
-    /// The instance types, such as `aws/ec2-vpc`, in the order of deletion. The first is that of the machines.
-    pub types: Vec<String>,
-    /// Options without the plugin's name. `Provider.Options` overrides them.
-    pub options: BTreeMap<String, String>,
-    /// Options that only the managers get. They override the others, and an empty value removes an option.
-    pub manager_options: BTreeMap<String, String>,
-    /// Options whose value is a file, with that file's content. Changing the content replaces no machine.
-    pub files: BTreeMap<String, String>,
-    /// The environment variables that the managers get, as secrets, if they are set at the creation.
-    pub variables: Vec<String>,
-}
-
-/// What a cluster consists of at its provider. The caller adds [`CLUSTER_TAG`], and applies the file's `Properties`.
-#[derive(Debug, Clone, Default)]
-pub struct Layout {
-    /// The `properties` of the `resource` object, which has the cluster's name. Two concurrent creations must not share a resource.
-    pub resources: Map<String, Value>,
-    /// By the name of the pool.
-    pub machines: BTreeMap<String, Machines>,
-    /// By the name of the pool, if the provider publishes updates of its image under new IDs.
-    pub images: BTreeMap<String, ImageSource>,
-    /// Further documents, such as an ingress.
-    pub objects: Vec<Value>,
-    /// What the operator should know before the creation.
-    pub warnings: Vec<String>,
-}
-
-impl Layout {
-    /// Machines in a network that the user has created, with the properties from the file.
-    pub fn in_existing_network(cluster: &Cluster) -> Self {
-        let machines = Machines { properties: json!({}), ..Machines::default() };
-        let warning =
-            "no firewall is created: make sure that only ports 22, 6443 and 7701 are reachable from outside";
-        Self {
-            machines: cluster.pools().map(|it| (it.name.clone(), machines.clone())).collect(),
-            warnings: Vec::from_iter((!cluster.is_hardened()).then(|| warning.to_owned())),
-            ..Self::default()
-        }
-    }
-}
-
 /// Adds the later entries of a pool's `Type` to its instance properties. No other property may depend on those entries, so that
 /// changing them replaces no machine.
 pub fn add_fallback_types(properties: &mut Value, pool: &NodePool) {
     if !pool.fallback_types.is_empty() {
         properties[Template::FALLBACK_TYPES] = json!(pool.fallback_types);
     }
-}
-
-/// The machines of one pool.
-#[derive(Debug, Clone, Default)]
-pub struct Machines {
-    /// The properties of the instance plugin. They must not depend on sizes, on other pools or on `Access`.
-    pub properties: Value,
-    /// A merge patch for the flavor's properties, such as `BootService.Architecture`, or null.
-    pub flavor: Value,
 }
 
 /// An account on an SSH server. Any user but root needs `sudo` without a password.

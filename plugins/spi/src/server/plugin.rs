@@ -9,6 +9,7 @@ use crate::call::Call;
 use crate::extensions;
 use crate::fence::Fence;
 use crate::interface::balancer::{self, Balancers};
+use crate::interface::blueprint::{self, ClusterProvider};
 use crate::interface::controller;
 use crate::interface::event::{self, Events};
 use crate::interface::flavor::{self, Flavors};
@@ -147,6 +148,12 @@ impl Plugin {
     #[must_use]
     pub fn with_reconfigure(self, changes: Arc<dyn Reconfigure>) -> Self {
         self.with_named("Reconfigure", &reconfigure::INTERFACE, Arc::new(reconfigure::Served(changes)))
+    }
+
+    /// Serves the provider's part of the kind `cluster` (`Blueprint/0.1.0`).
+    #[must_use]
+    pub fn with_cluster_provider(self, provider: Arc<dyn ClusterProvider>) -> Self {
+        self.with_named("Blueprint", &blueprint::INTERFACE, Arc::new(blueprint::Served(provider)))
     }
 
     /// Serves checks that run before a spec is committed (`Preflight/0.1.0`).
