@@ -163,6 +163,20 @@ async fn staged() -> Stage {
     }
 }
 
+#[tokio::test]
+async fn only_a_running_plugin_without_a_blueprint_gets_the_generic_layout() {
+    let stage = staged().await;
+    let properties = serde_json::json!({"Swarm": {}, "Provider": {"Plugin": "tabletop/compute"}});
+    let query = spi::blueprint::ClusterQuery { properties, ..Default::default() };
+    let provider = stage.plugins.cluster_provider(&"tabletop/compute".into()).await.expect("it runs");
+    assert_eq!(
+        provider.describe(&query).await.expect("no field is refused").plugin.types,
+        ["tabletop/compute"]
+    );
+
+    assert!(stage.plugins.cluster_provider(&"absent".into()).await.is_err());
+}
+
 fn spec() -> GroupSpec {
     let mut spec = group("web", 1, "v1");
     for part in [&mut spec.template.instance, &mut spec.template.flavor] {

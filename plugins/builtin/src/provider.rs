@@ -79,3 +79,6 @@ impl ClusterProvider for BuiltInProvider {
         Ok(without_host.map(|member| member.id.clone()).collect())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -266,8 +266,11 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         let own = options.iter().filter(|(name, ..)| *name == kind.name);
         let own: BTreeMap<String, String> =
             own.map(|(_, key, value)| ((*key).to_owned(), value.clone())).collect();
-        let plugin = kind.plugin(kind.name, dir.path(), own, |_| None).await.expect(kind.name);
+        let plugin = crate::plugin(kind, kind.name, dir.path(), own, |_| None).await.expect(kind.name);
         running.push(spi::serve(dir.path(), kind.name, plugin).expect(kind.name));
+        let client = Directory::new(dir.path()).find(&kind.name.into()).expect(kind.name).client();
+        let serves_blueprint = client.hello().await.expect(kind.name).serves(interface::BLUEPRINT, "");
+        assert_eq!(serves_blueprint, crate::blueprint_of(kind.name).is_ok(), "{}", kind.name);
     }
     // The address of a machine is a logical id for every flavor.
     let members = Allocation::LogicalIds([types::LogicalId::from("10.0.0.9")].into_iter().collect());
