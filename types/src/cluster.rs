@@ -138,41 +138,43 @@ impl Cluster {
             "TestImage",
             "Hardened",
         ];
-        let it = root.get("properties").required().with_only(&keys);
-        let provider = Provider::read(it.get("Provider").required());
-        let orchestrator = Orchestrator::read(&it, &provider);
-        let mut workers = it.get("Workers").entries();
+        let properties = root.get("properties").required().with_only(&keys);
+        let provider = Provider::read(properties.get("Provider").required());
+        let orchestrator = Orchestrator::read(&properties, &provider);
+        let mut workers = properties.get("Workers").entries();
         if workers.len() > MAX_POOLS {
-            it.get("Workers").wrong(format!("there are more than {MAX_POOLS} pools"), "merge some of them");
+            properties
+                .get("Workers")
+                .wrong(format!("there are more than {MAX_POOLS} pools"), "merge some of them");
             workers.clear();
         }
-        let add_ons = it.get("Kubernetes").get("AddOns");
+        let add_ons = properties.get("Kubernetes").get("AddOns");
         if add_ons.entries().len() > MAX_ADD_ONS {
             let what = format!("there are more than {MAX_ADD_ONS} add-ons");
             add_ons.wrong(what, "merge some of them; the built-in add-ons count too");
         }
-        let hardened = it.get("Hardened").flag();
+        let hardened = properties.get("Hardened").flag();
         if hardened == Some(false) {
-            it.get("Hardened").wrong("hardening cannot be turned off", "remove the field");
+            properties.get("Hardened").wrong("hardening cannot be turned off", "remove the field");
         }
-        let control_plane = it.get("ControlPlane");
+        let control_plane = properties.get("ControlPlane");
         Self {
             orchestrator,
-            flavor: it.get("Kubernetes").or(it.get("Swarm")).get("Properties").map(),
+            flavor: properties.get("Kubernetes").or(properties.get("Swarm")).get("Properties").map(),
             add_ons: add_ons.map(),
-            cloud_controller: it.get("Kubernetes").get("CloudController").flag(),
+            cloud_controller: properties.get("Kubernetes").get("CloudController").flag(),
             asks_for_hardening: hardened == Some(true),
-            test_image: it.get("TestImage").text(),
+            test_image: properties.get("TestImage").text(),
             provider,
             has_load_balancer: control_plane.get("LoadBalancer").flag().unwrap_or(false),
-            control_plane: NodePool::read_control_plane(control_plane, &it),
+            control_plane: NodePool::read_control_plane(control_plane, &properties),
             workers: workers
                 .into_iter()
-                .map(|(name, pool)| NodePool::read_workers(name, pool, &it))
+                .map(|(name, pool)| NodePool::read_workers(name, pool, &properties))
                 .collect(),
-            access: Access::read(it.get("Access").required()),
-            backups: Backups::read(it.get("Backups")),
-            notifications: Webhook::read_all(&it.get("Notifications")),
+            access: Access::read(properties.get("Access").required()),
+            backups: Backups::read(properties.get("Backups")),
+            notifications: Webhook::read_all(&properties.get("Notifications")),
             resolved: stored.get("Resolved").tags(),
             groups: stored.get("Groups").texts().iter().map(GroupId::new).collect(),
             images: BTreeMap::from_iter(
@@ -180,7 +182,7 @@ impl Cluster {
                     .get("Images")
                     .entries()
                     .into_iter()
-                    .map(|(id, it)| (GroupId::new(id), ImageSource::read(it))),
+                    .map(|(id, source)| (GroupId::new(id), ImageSource::read(source))),
             ),
         }
     }
@@ -241,7 +243,8 @@ impl Cluster {
 
 impl Orchestrator {
     fn read(cluster: &Field<'_>, provider: &Provider) -> Self {
-        let (kubernetes, swarm) = (cluster.get("Kubernetes"), cluster.get("Swarm"));
+        let kubernetes = cluster.get("Kubernetes");
+        let swarm = cluster.get("Swarm");
         if kubernetes.is_absent() == swarm.is_absent() {
             cluster.wrong(
                 "exactly one of Kubernetes and Swarm is required",
@@ -250,18 +253,18 @@ impl Orchestrator {
         }
         let mut taken = vec![("Provider.Network", provider.network())];
         if kubernetes.is_absent() {
-            let it = swarm.with_only(&["Version", "AddressPool", "Properties"]);
-            let address_pool = ranges::separate(&it, "AddressPool", ranges::OVERLAYS, &mut taken);
-            return Self::Swarm { version: it.get("Version").text(), address_pool };
+            let swarm = swarm.with_only(&["Version", "AddressPool", "Properties"]);
+            let address_pool = ranges::separate(&swarm, "AddressPool", ranges::OVERLAYS, &mut taken);
+            return Self::Swarm { version: swarm.get("Version").text(), address_pool };
         }
         let keys =
             ["Version", "PodSubnet", "ServiceSubnet", "CNI", "AddOns", "CloudController", "Properties"];
-        let it = kubernetes.with_only(&keys);
+        let kubernetes = kubernetes.with_only(&keys);
         Self::Kubernetes {
-            version: it.get("Version").required().text().unwrap_or_default(),
-            pod_subnet: ranges::separate(&it, "PodSubnet", ranges::PODS, &mut taken),
-            service_subnet: ranges::separate(&it, "ServiceSubnet", ranges::SERVICES, &mut taken),
-            has_cni: it.get("CNI").choice(&["flannel", "none"]) != Some("none"),
+            version: kubernetes.get("Version").required().text().unwrap_or_default(),
+            pod_subnet: ranges::separate(&kubernetes, "PodSubnet", ranges::PODS, &mut taken),
+            service_subnet: ranges::separate(&kubernetes, "ServiceSubnet", ranges::SERVICES, &mut taken),
+            has_cni: kubernetes.get("CNI").choice(&["flannel", "none"]) != Some("none"),
         }
     }
 
@@ -277,7 +280,7 @@ impl Orchestrator {
 }
 
 impl Provider {
-    fn read(it: Field<'_>) -> Self {
+    fn read(provider: Field<'_>) -> Self {
         let keys = [
             "Plugin",
             "Location",
@@ -289,11 +292,11 @@ impl Provider {
             "Environment",
             "Properties",
         ];
-        let it = it.with_only(&keys);
-        for (key, option) in it.get("Options").entries() {
+        let provider = provider.with_only(&keys);
+        for (key, option) in provider.get("Options").entries() {
             if key == "namespace" {
                 option.wrong("the cluster sets this option itself", "remove it");
-            } else if ["token", "password", "secret", "api-key"].iter().any(|it| key.ends_with(it)) {
+            } else if ["token", "password", "secret", "api-key"].iter().any(|suffix| key.ends_with(suffix)) {
                 option.wrong(
                     "every viewer could read this secret",
                     "set the option's environment variable instead",
@@ -301,14 +304,14 @@ impl Provider {
             }
         }
         Self {
-            plugin: it.get("Plugin").plugin(),
-            location: it.get("Location").text(),
-            range: ranges::ipv4(&it.get("Network")),
-            hosts: it.get("Hosts").items().iter().map(Field::map).collect(),
-            options: it.get("Options").tags(),
-            files: it.get("Files").tags(),
-            environment: it.get("Environment").texts(),
-            properties: it.get("Properties").map(),
+            plugin: provider.get("Plugin").plugin(),
+            location: provider.get("Location").text(),
+            range: ranges::ipv4(&provider.get("Network")),
+            hosts: provider.get("Hosts").items().iter().map(Field::map).collect(),
+            options: provider.get("Options").tags(),
+            files: provider.get("Files").tags(),
+            environment: provider.get("Environment").texts(),
+            properties: provider.get("Properties").map(),
         }
     }
 
@@ -318,21 +321,21 @@ impl Provider {
 }
 
 impl Access {
-    fn read(it: Field<'_>) -> Self {
-        let it = it.with_only(&["SSHKey", "From", "PublicPorts"]);
+    fn read(access: Field<'_>) -> Self {
+        let access = access.with_only(&["SSHKey", "From", "PublicPorts"]);
         let list = |name: &str, limit: usize| {
-            let mut items = it.get(name).items();
+            let mut items = access.get(name).items();
             if items.len() > limit {
-                it.get(name).wrong(format!("the list has more than {limit} entries"), "shorten it");
+                access.get(name).wrong(format!("the list has more than {limit} entries"), "shorten it");
                 items.clear();
             }
             items
         };
         let mut from = Vec::from_iter(list("From", MAX_SOURCES).iter().filter_map(ranges::any));
-        let port = |it: &Field<'_>| u16::try_from(it.number(1, 65_535)?).ok();
+        let port = |item: &Field<'_>| u16::try_from(item.number(1, 65_535)?).ok();
         let mut public_ports = Vec::from_iter(list("PublicPorts", MAX_PORTS).iter().filter_map(port));
-        for port in public_ports.iter().filter(|it| CLUSTER_PORTS.contains(it)) {
-            it.get("PublicPorts").wrong(
+        for port in public_ports.iter().filter(|port| CLUSTER_PORTS.contains(port)) {
+            access.get("PublicPorts").wrong(
                 format!("{port} belongs to the cluster itself and cannot be public"),
                 "use Access.From to allow SSH and API access",
             );
@@ -341,7 +344,7 @@ impl Access {
         from.dedup();
         public_ports.sort_unstable();
         public_ports.dedup();
-        let keys = it.get("SSHKey").required();
+        let keys = access.get("SSHKey").required();
         let ssh_keys = if keys.value.is_array() { keys.texts() } else { Vec::from_iter(keys.text()) };
         if keys.value.is_array() && ssh_keys.is_empty() {
             keys.wrong("the list has no key", "add a public key, or its path");

@@ -14,6 +14,7 @@ use crate::time::Millis;
 /// Each entry gets its own copy of a default, so a small spec could otherwise fill the memory.
 const MAX_INHERITED_BYTES: usize = 512 << 10;
 
+/// Collects the problems and warnings of one spec.
 #[derive(Default)]
 pub struct Notes {
     problems: RefCell<Vec<Problem>>,
@@ -61,6 +62,7 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// Reports a problem, which makes the spec invalid.
     pub fn wrong(&self, what: impl Into<String>, remedy: impl Into<String>) {
         self.note(&self.notes.problems, what.into(), remedy.into());
     }
@@ -84,7 +86,7 @@ impl<'a> Field<'a> {
 
     pub fn get(&self, name: &str) -> Self {
         let found =
-            self.value.as_object().and_then(|it| it.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)));
+            self.value.as_object().and_then(|map| map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)));
         found.map_or_else(|| self.child(name, &Value::Null), |(key, value)| self.child(key, value))
     }
 
@@ -127,7 +129,8 @@ impl<'a> Field<'a> {
 
     /// Checks the keys of a map. Docker's InfraKit ignored unknown keys, so only a likely typo is refused.
     pub fn with_keys(self, known: &[&[&str]]) -> Self {
-        let (known, mut seen) = (known.concat(), Vec::new());
+        let known = known.concat();
+        let mut seen = Vec::new();
         for (key, field) in self.entries() {
             match known.iter().find(|it| it.eq_ignore_ascii_case(key)) {
                 Some(name) if seen.contains(name) => {
@@ -197,12 +200,13 @@ impl<'a> Field<'a> {
     }
 
     pub fn number(&self, min: u32, max: u32) -> Option<u32> {
-        let in_range = |it: &Value| u32::try_from(it.as_u64()?).ok().filter(|it| (min..=max).contains(it));
+        let in_range =
+            |value: &Value| u32::try_from(value.as_u64()?).ok().filter(|number| (min..=max).contains(number));
         self.typed(&format!("a whole number from {min} to {max}"), in_range)
     }
 
     pub fn positive(&self) -> Option<f64> {
-        self.typed("a number above 0", |it| it.as_f64().filter(|it| *it > 0.0))
+        self.typed("a number above 0", |value| value.as_f64().filter(|number| *number > 0.0))
     }
 
     /// A duration that may be zero.
@@ -212,32 +216,35 @@ impl<'a> Field<'a> {
 
     /// A text such as `5s`, or a number of nanoseconds. Zero counts as absent.
     pub fn duration(&self) -> Option<Millis> {
-        let read = |it: &Value| match it {
+        let read = |value: &Value| match value {
             Value::String(text) => Millis::parse_go(text).ok(),
             other => {
-                other.as_u64().filter(|it| *it == 0 || *it >= 1_000_000).map(|it| Millis(it / 1_000_000))
+                let nanos = other.as_u64().filter(|nanos| *nanos == 0 || *nanos >= 1_000_000)?;
+                Some(Millis(nanos / 1_000_000))
             }
         };
-        let up_to_a_day = |it: &Value| read(it).filter(|it| *it <= Millis::seconds(24 * 3600));
+        let up_to_a_day = |value: &Value| read(value).filter(|span| *span <= Millis::seconds(24 * 3600));
         self.typed("a duration from 1ms to 24h, such as `5s`", up_to_a_day).filter(|it| it.0 > 0)
     }
 
     /// One of these words, in any case.
     pub fn choice(&self, words: &[&'static str]) -> Option<&'static str> {
-        let read = |it: &Value| {
-            words.iter().copied().find(|word| it.as_str().is_some_and(|it| it.eq_ignore_ascii_case(word)))
+        let read = |value: &Value| {
+            let text = value.as_str()?;
+            words.iter().copied().find(|word| text.eq_ignore_ascii_case(word))
         };
         self.typed(&format!("one of {}", words.join(", ")), read)
     }
 
     pub fn tags(&self) -> Tags {
-        let scalar = |it: &Value| match it {
+        let scalar = |value: &Value| match value {
             Value::String(text) => Some(text.clone()),
-            Value::Number(_) | Value::Bool(_) => Some(it.to_string()),
+            Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
             _ => None,
         };
-        let tag =
-            |(key, it): (&str, Self)| (key.to_owned(), it.typed("a string", scalar).unwrap_or_default());
+        let tag = |(key, field): (&str, Self)| {
+            (key.to_owned(), field.typed("a string", scalar).unwrap_or_default())
+        };
         self.entries().into_iter().map(tag).collect()
     }
 

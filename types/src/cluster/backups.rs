@@ -16,9 +16,9 @@ pub struct Backups {
     pub endpoint: Option<String>,
     pub region: String,
     pub interval: Millis,
-    /// How many of the latest backups stay.
+    /// How many of the latest backups are retained.
     pub keep: u32,
-    /// For how many days the last backup of each day stays too.
+    /// For how many days the last backup of each day is retained too.
     pub keep_days: u32,
     /// Whether a rollout of the control plane waits for a backup.
     pub before_rollout: bool,
@@ -76,44 +76,47 @@ impl Backups {
     pub const ACCESS_KEY_SECRETS: [&str; 2] =
         ["cluster.backup.access-key-id", "cluster.backup.secret-access-key"];
 
-    pub(super) fn read(it: Field<'_>) -> Option<Self> {
-        if !it.is_absent() && !it.value.is_object() {
-            if it.value.as_str() != Some("none") {
-                it.wrong("expected a map or `none`", "write it like {To: s3://BUCKET/prod}");
+    pub(super) fn read(backups: Field<'_>) -> Option<Self> {
+        if !backups.is_absent() && !backups.value.is_object() {
+            if backups.value.as_str() != Some("none") {
+                backups.wrong("expected a map or `none`", "write it like {To: s3://BUCKET/prod}");
             }
             return None;
         }
-        let it = it.with_only(&["To", "Endpoint", "Region", "Interval", "Keep", "KeepDays", "BeforeRollout"]);
-        let is_local = it.get("To").is_absent();
-        let wrong = |why: &str| it.get("To").wrong(why, "write it like s3://BUCKET/prod or /mnt/backups");
+        let backups =
+            backups.with_only(&["To", "Endpoint", "Region", "Interval", "Keep", "KeepDays", "BeforeRollout"]);
+        let is_local = backups.get("To").is_absent();
+        let wrong =
+            |why: &str| backups.get("To").wrong(why, "write it like s3://BUCKET/prod or /mnt/backups");
         let to = match is_local {
             true => Some(BackupLocation::Machines),
-            false => it.get("To").text().unwrap_or_default().parse().map_err(wrong).ok(),
+            false => backups.get("To").text().unwrap_or_default().parse().map_err(wrong).ok(),
         };
-        let (endpoint, region) = (it.get("Endpoint").text(), it.get("Region").text());
+        let endpoint = backups.get("Endpoint").text();
+        let region = backups.get("Region").text();
         let lacks_bucket = matches!(to, Some(BackupLocation::Directory(_) | BackupLocation::Machines));
         if lacks_bucket && (endpoint.is_some() || region.is_some()) {
-            it.wrong(
+            backups.wrong(
                 "Endpoint and Region apply only to S3, but To names no bucket",
                 "remove them, or write To as s3://BUCKET",
             );
         }
         // It becomes part of a host name.
-        if region.as_ref().is_some_and(|it| !it.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')) {
-            it.get("Region").wrong("this is not the name of a region", "write it like eu-west-1");
+        if region.as_ref().is_some_and(|name| !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')) {
+            backups.get("Region").wrong("this is not the name of a region", "write it like eu-west-1");
         }
-        let interval = it.get("Interval").delay(Millis::seconds(3600));
+        let interval = backups.get("Interval").delay(Millis::seconds(3600));
         if interval < MIN_INTERVAL {
-            it.get("Interval").wrong("the interval must be from 1m to 24h", "write it like 1h");
+            backups.get("Interval").wrong("the interval must be from 1m to 24h", "write it like 1h");
         }
         Some(Self {
             endpoint,
             region: region.unwrap_or_else(|| "us-east-1".to_owned()),
             interval,
-            keep: it.get("Keep").number(1, 10_000).unwrap_or(if is_local { 6 } else { 24 }),
-            keep_days: it.get("KeepDays").number(0, 3650).unwrap_or(if is_local { 3 } else { 30 }),
-            // A rollout replaces the machines that have the local backups, and may be the cure for their full disks.
-            before_rollout: it.get("BeforeRollout").flag().unwrap_or(!is_local),
+            keep: backups.get("Keep").number(1, 10_000).unwrap_or(if is_local { 6 } else { 24 }),
+            keep_days: backups.get("KeepDays").number(0, 3650).unwrap_or(if is_local { 3 } else { 30 }),
+            // A rollout replaces the machines that have the local backups, and may be the remedy for their full disks.
+            before_rollout: backups.get("BeforeRollout").flag().unwrap_or(!is_local),
             to: to?,
         })
     }

@@ -25,8 +25,8 @@ pub struct RangeShortage {
 impl RangeShortage {
     /// Whether more machines lack an address in this range than with the `earlier` shortages.
     pub fn is_worse_than(&self, earlier: &[Self]) -> bool {
-        let excess = |it: &Self| it.machines - it.capacity;
-        earlier.iter().filter(|it| it.field == self.field).all(|it| excess(self) > excess(it))
+        let excess = |shortage: &Self| shortage.machines - shortage.capacity;
+        earlier.iter().filter(|old| old.field == self.field).all(|old| excess(self) > excess(old))
     }
 }
 
@@ -63,8 +63,8 @@ impl Cluster {
 
     fn node_prefix(&self) -> u8 {
         let names = ["node-cidr-mask-size", "node-cidr-mask-size-ipv4"];
-        let written = names.into_iter().find_map(|it| self.controller_argument(it)?.parse().ok());
-        written.filter(|it| *it <= 32).unwrap_or(NODE_PREFIX)
+        let written = names.into_iter().find_map(|name| self.controller_argument(name)?.parse().ok());
+        written.filter(|prefix| *prefix <= 32).unwrap_or(NODE_PREFIX)
     }
 
     /// An argument of kube-controller-manager. The control plane's own list replaces that of the cluster.
@@ -80,6 +80,6 @@ impl Cluster {
             list?.as_array()
         }
         let all = arguments(&self.control_plane.flavor).or(arguments(&self.flavor))?;
-        all.iter().rfind(|it| it["name"] == name)?["value"].as_str()
+        all.iter().rfind(|argument| argument["name"] == name)?["value"].as_str()
     }
 }

@@ -67,8 +67,10 @@ impl Cluster {
     pub fn node_ranges(&self) -> Vec<IpNet> {
         let fields = self.provider.hosts.iter().filter_map(|it| it.as_object()).flatten();
         let addresses = fields
-            .filter(|(name, _)| ["address", "private_address"].iter().any(|it| name.eq_ignore_ascii_case(it)))
-            .filter_map(|(_, it)| it.as_str()?.parse::<IpAddr>().ok());
+            .filter(|(name, _)| {
+                name.eq_ignore_ascii_case("address") || name.eq_ignore_ascii_case("private_address")
+            })
+            .filter_map(|(_, value)| value.as_str()?.parse::<IpAddr>().ok());
         let mut ranges = Vec::from_iter(addresses.map(IpNet::from).chain(self.provider.range.map(IpNet::V4)));
         if ranges.is_empty() {
             ranges.extend(PRIVATE_RANGES.iter().filter_map(|it| it.parse::<IpNet>().ok()));

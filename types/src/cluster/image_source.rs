@@ -14,9 +14,9 @@ pub struct ImageSource {
 }
 
 impl ImageSource {
-    pub(super) fn read(it: Field<'_>) -> Self {
-        let it = it.with_only(&["Field", "Newest"]);
-        let text = |name| it.get(name).required().text().unwrap_or_default();
+    pub(super) fn read(source: Field<'_>) -> Self {
+        let source = source.with_only(&["Field", "Newest"]);
+        let text = |name| source.get(name).required().text().unwrap_or_default();
         Self { field: text("Field"), newest: text("Newest") }
     }
 
@@ -33,10 +33,11 @@ impl ImageSource {
 
     /// Changes no other byte, so that the cluster's file still expands to the same text.
     pub fn with_image(&self, properties: &Opaque, image: &str) -> Option<Opaque> {
-        let [old, new] = [&self.image_in(properties)?, image].map(|it| Value::from(it).to_string());
+        let old = Value::from(self.image_in(properties)?).to_string();
+        let new = Value::from(image).to_string();
         let json = properties.as_json();
         json.match_indices(&old)
             .map(|(at, _)| Opaque::from_json([&json[..at], &new, &json[at + old.len()..]].concat()))
-            .find(|it| self.image_in(it).as_deref() == Some(image))
+            .find(|changed| self.image_in(changed).as_deref() == Some(image))
     }
 }

@@ -85,30 +85,30 @@ pub fn check_name(name: &str) -> Result<(), String> {
     })
 }
 
-fn read_max_age(it: &Field<'_>) -> Option<Millis> {
+fn read_max_age(field: &Field<'_>) -> Option<Millis> {
     const REMEDY: &str = "write it like 30d, or write `never`";
-    let text = it.text().filter(|text| text != "never")?;
+    let text = field.text().filter(|text| text != "never")?;
     let age = Millis::parse_go(&text).ok().filter(|age| *age >= Millis::seconds(60));
     match age {
-        None => it.wrong(format!("`{text}` is not a duration of at least a minute"), REMEDY),
+        None => field.wrong(format!("`{text}` is not a duration of at least a minute"), REMEDY),
         // `3m` may have been meant as three months.
         Some(age) if age < Millis::seconds(24 * 3600) => {
-            it.warn(format!("`{text}` replaces the machines several times a day"), REMEDY);
+            field.warn(format!("`{text}` replaces the machines several times a day"), REMEDY);
         }
         Some(_) => {}
     }
     age
 }
 
-fn read_types(it: &Field<'_>) -> Vec<String> {
-    if !it.value.is_array() {
-        return Vec::from_iter(it.text());
+fn read_types(field: &Field<'_>) -> Vec<String> {
+    if !field.value.is_array() {
+        return Vec::from_iter(field.text());
     }
-    let types = it.texts();
+    let types = field.texts();
     if types.len() > MAX_TYPES {
-        it.wrong(format!("the list has more than {MAX_TYPES} types"), "shorten it");
+        field.wrong(format!("the list has more than {MAX_TYPES} types"), "shorten it");
     } else if let Some(twice) = (1..types.len()).find(|at| types[..*at].contains(&types[*at])) {
-        it.wrong(format!("the list has `{}` twice", excerpt(&types[twice])), "remove one of them");
+        field.wrong(format!("the list has `{}` twice", excerpt(&types[twice])), "remove one of them");
     }
     types
 }
@@ -131,29 +131,31 @@ impl NodePool {
         }
     }
 
-    pub(super) fn read_control_plane(it: Field<'_>, cluster: &Field<'_>) -> Self {
-        let it = it.with_only(&[COMMON_KEYS, &["LoadBalancer"]].concat());
-        let size = it.get("Size").number(1, 5).unwrap_or(3);
+    pub(super) fn read_control_plane(pool: Field<'_>, cluster: &Field<'_>) -> Self {
+        let pool = pool.with_only(&[COMMON_KEYS, &["LoadBalancer"]].concat());
+        let size = pool.get("Size").number(1, 5).unwrap_or(3);
         if size.is_multiple_of(2) {
             let what = format!(
                 "the size must be odd, because {size} machines tolerate no more failures than {}",
                 size - 1
             );
-            it.get("Size").wrong(what, "write 1, 3 or 5");
+            pool.get("Size").wrong(what, "write 1, 3 or 5");
         }
-        Self::read(CONTROL_PLANE, PoolSize::Fixed(size), &it, cluster)
+        Self::read(CONTROL_PLANE, PoolSize::Fixed(size), &pool, cluster)
     }
 
-    pub(super) fn read_workers(name: &str, it: Field<'_>, cluster: &Field<'_>) -> Self {
-        let it = it.with_only(&[COMMON_KEYS, &["Min", "Max", "Spot", "GPUs"]].concat());
+    pub(super) fn read_workers(name: &str, pool: Field<'_>, cluster: &Field<'_>) -> Self {
+        let pool = pool.with_only(&[COMMON_KEYS, &["Min", "Max", "Spot", "GPUs"]].concat());
         if name == CONTROL_PLANE {
-            it.wrong("this name is reserved", "choose another name for the pool");
+            pool.wrong("this name is reserved", "choose another name for the pool");
         } else if let Err(remedy) = check_name(name) {
-            it.wrong("this is not a valid name for a pool", remedy);
+            pool.wrong("this is not a valid name for a pool", remedy);
         }
-        let [size, min, max] = ["Size", "Min", "Max"].map(|name| it.get(name));
+        let size = pool.get("Size");
+        let min = pool.get("Min");
+        let max = pool.get("Max");
         if size.is_absent() == max.is_absent() || !size.is_absent() && !min.is_absent() {
-            it.wrong(
+            pool.wrong(
                 "a pool needs either Size, or Min and Max",
                 "write `Size: 2`, or `Min: 2, Max: 10` to autoscale",
             );
@@ -162,32 +164,32 @@ impl NodePool {
             Some(max) => PoolSize::Autoscaled { min: min.number(0, max).unwrap_or(0), max },
             None => PoolSize::Fixed(size.number(0, MAX_MEMBERS).unwrap_or(0)),
         };
-        Self::read(name, size, &it, cluster)
+        Self::read(name, size, &pool, cluster)
     }
 
-    fn read(name: &str, size: PoolSize, it: &Field<'_>, cluster: &Field<'_>) -> Self {
-        let taints = it.get("Taints");
+    fn read(name: &str, size: PoolSize, pool: &Field<'_>, cluster: &Field<'_>) -> Self {
+        let taints = pool.get("Taints");
         if !taints.is_absent() && !cluster.get("Swarm").is_absent() {
             taints.wrong("Swarm has no taints", "use Labels, and placement constraints in your services");
         }
-        let mut types = read_types(&it.get("Type")).into_iter();
+        let mut types = read_types(&pool.get("Type")).into_iter();
         Self {
             name: name.to_owned(),
             size,
             machine_type: types.next(),
             fallback_types: types.collect(),
-            image: it.get("Image").or(cluster.get("Provider").get("Image")).text(),
-            architecture: it.get("Architecture").choice(&["amd64", "arm64"]),
-            labels: it.get("Labels").tags(),
+            image: pool.get("Image").or(cluster.get("Provider").get("Image")).text(),
+            architecture: pool.get("Architecture").choice(&["amd64", "arm64"]),
+            labels: pool.get("Labels").tags(),
             taints: (!taints.is_absent()).then(|| taints.texts()),
-            is_spot: it.get("Spot").flag().unwrap_or(false),
-            max_age: read_max_age(&it.get("MaxAge").or(cluster.get("MaxAge"))),
-            discards_data: it.get("Data").choice(&["Keep", "Discard"]) == Some("Discard"),
-            gpus: it.get("GPUs").with_only(&["Count", "Model"]).map(),
-            properties: it.get("Properties").map(),
-            flavor: it.get("Flavor").map(),
-            updating: it.get("Updating").map(),
-            healing: it.get("Healing").map(),
+            is_spot: pool.get("Spot").flag().unwrap_or(false),
+            max_age: read_max_age(&pool.get("MaxAge").or(cluster.get("MaxAge"))),
+            discards_data: pool.get("Data").choice(&["Keep", "Discard"]) == Some("Discard"),
+            gpus: pool.get("GPUs").with_only(&["Count", "Model"]).map(),
+            properties: pool.get("Properties").map(),
+            flavor: pool.get("Flavor").map(),
+            updating: pool.get("Updating").map(),
+            healing: pool.get("Healing").map(),
         }
     }
 }

@@ -46,8 +46,10 @@ pub(super) fn separate(
 ) -> Ipv4Net {
     let field = parent.get(name);
     let range = ipv4(&field).unwrap_or(default);
-    if let Some((other, its)) = taken.iter().find(|(_, it)| it.contains(&range) || range.contains(it)) {
-        field.wrong(format!("{range} overlaps {other} ({its})"), "set one of them to another range");
+    if let Some((other_field, other)) =
+        taken.iter().find(|(_, other)| other.contains(&range) || range.contains(other))
+    {
+        field.wrong(format!("{range} overlaps {other_field} ({other})"), "set one of them to another range");
     }
     taken.push((name, range));
     range

@@ -24,26 +24,26 @@ impl Webhook {
             all.wrong(format!("there are more than {MAX_WEBHOOKS} webhooks"), "remove some");
             return BTreeMap::new();
         }
-        entries.into_iter().map(|(name, it)| (name.to_owned(), Self::read(name, it))).collect()
+        entries.into_iter().map(|(name, webhook)| (name.to_owned(), Self::read(name, webhook))).collect()
     }
 
-    fn read(name: &str, it: Field<'_>) -> Self {
+    fn read(name: &str, webhook: Field<'_>) -> Self {
         if let Err(remedy) = check_name(name) {
-            it.wrong("this is not a valid name for a webhook", remedy);
+            webhook.wrong("this is not a valid name for a webhook", remedy);
         }
-        let it = it.with_only(&["URL", "Format", "After"]);
-        let url = it.get("URL").required().text();
-        if url
-            .as_ref()
-            .is_some_and(|url| !["https://", "http://", "secret://"].iter().any(|it| url.starts_with(it)))
-        {
-            it.get("URL")
+        let webhook = webhook.with_only(&["URL", "Format", "After"]);
+        let url = webhook.get("URL").required().text();
+        if url.as_ref().is_some_and(|url| {
+            !["https://", "http://", "secret://"].iter().any(|scheme| url.starts_with(scheme))
+        }) {
+            webhook
+                .get("URL")
                 .wrong("this is not a URL", "write it like https://example.com/hook or secret://webhook");
         }
         Self {
             url: url.unwrap_or_default(),
-            is_slack: it.get("Format").choice(&["json", "slack"]) == Some("slack"),
-            after: it.get("After").delay(Millis::seconds(60)),
+            is_slack: webhook.get("Format").choice(&["json", "slack"]) == Some("slack"),
+            after: webhook.get("After").delay(Millis::seconds(60)),
         }
     }
 }
