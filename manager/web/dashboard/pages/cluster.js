@@ -97,7 +97,7 @@ function content({ object, overview, related, events }) {
         "div.stack",
         card("Versions", versions(overview, pools, nodes)),
         card("Backups", backups(overview, object)),
-        card("Details", facts([["Provider", provider], revisionFact(object)]), h("p.muted", prose("To change the cluster, edit its file and run `infrakit apply FILE`."))),
+        card("Details", facts([["Provider", provider], revisionFact(object)])),
         card("Events", events),
       ),
     ),
@@ -105,8 +105,7 @@ function content({ object, overview, related, events }) {
   ];
 }
 
-// There is no link to the editor, because only the command line can expand a cluster's file.
 export function clusterPage(context) {
   const [name] = context.params;
-  return objectFrame("cluster", name, context, { overviewPath: path`/clusters/${name}/overview`, content, actions: () => null });
+  return objectFrame("cluster", name, context, { overviewPath: path`/clusters/${name}/overview`, content });
 }

@@ -45,8 +45,7 @@ export function objectFrame(kind, name, { signal, redraw }, { overviewPath, cont
       const notices = object.conditions.filter((it) => it.type !== "Converged").map((it) => notice(it.type === "Stalled" ? "bad" : "warn", words(it.type), it, row));
       return [h("div.stack", routeNotice(row), notices.length ? notices : h("p.lead", sentence(object.summary))), content(parts)];
     };
-    const buttons = object && actions(parts);
-    return [heading(id, { trail: [["Objects", "#/objects"]], status: row ? rowBadge(row) : object && badge(object.state), actions: buttons && actionBar(buttons) }), loaded(data, body)];
+    return [heading(id, { trail: [["Objects", "#/objects"]], status: row ? rowBadge(row) : object && badge(object.state), actions: object && actionBar(actions(parts)) }), loaded(data, body)];
   };
 }
 
