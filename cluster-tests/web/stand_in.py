@@ -8,7 +8,11 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 NAME = "stand-in"
-INTERFACES = ["Instance/0.6.1", "Flavor/0.1.1", "Scopes/0.1.0", "Balancer/0.1.0"]
+INTERFACES = ["Instance/0.6.1", "Start/0.1.0", "Flavor/0.1.1", "Scopes/0.1.0", "Balancer/0.1.0"]
+
+
+def boot_tokens_in(user_data):
+    return re.findall(r"^token=(\S+)", user_data, re.MULTILINE)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -31,8 +35,13 @@ class StandIn(ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url, self.lock, self.numbers = f"http://127.0.0.1:{self.server_port}", threading.Lock(), itertools.count(1)
-        self.instances, self.routes, self.backends, self.boot_tokens = {}, {}, {}, []
+        self.instances, self.routes, self.backends, self.user_data = {}, {}, {}, {}
         self.load, self.add_ons, self.unhealthy, self.balancer_error = 0, [], set(), None
+
+    @property
+    def boot_tokens(self):
+        with self.lock:
+            return boot_tokens_in("\n".join(self.user_data.values()))
 
     def query(self):
         return {"status": "success", "data": {"resultType": "vector", "result": [] if self.load is None else [{"value": [0, str(self.load)]}]}}
@@ -50,7 +59,7 @@ class StandIn(ThreadingHTTPServer):
             case "Instance.Provision":
                 number, spec = next(self.numbers), params["Spec"]
                 self.instances[f"vm-{number}"] = {"ID": f"vm-{number}", "Tags": spec["Tags"], "Properties": {"Addresses": [f"127.0.1.{number}"]}}
-                self.boot_tokens += re.findall(r"^token=(\S+)", spec.get("Init", ""), re.MULTILINE)
+                self.user_data[f"vm-{number}"] = spec.get("Init", "")
                 return {"ID": f"vm-{number}"}
             case "Instance.DescribeInstances":
                 return {"Descriptions": [it for it in self.instances.values() if (params.get("Tags") or {}).items() <= it["Tags"].items()]}
@@ -77,10 +86,15 @@ class StandIn(ThreadingHTTPServer):
 
 
 @contextmanager
-def serving(cluster):
+def serving(cluster, *names):
+    """Serves as the plugins with these names, or else as `NAME`."""
     with StandIn() as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        (cluster.dir / f"plugins/{NAME}.listen").write_text(server.url.replace("http", "tcp"))
+        for name in names or [NAME]:
+            (cluster.dir / f"plugins/{name}.listen").write_text(server.url.replace("http", "tcp"))
+        # A cluster's file can name only a provider that is installed.
+        (cluster.dir / f"infrakit-plugin-{NAME}").touch()
+        cluster.environment["PATH"] += f":{cluster.dir}"
         try:
             yield server
         finally:

@@ -1,93 +1,41 @@
-"""Each rule for changing a cluster, through its file, a saved plan and the JSON API. No provider runs, so nothing is created."""
+"""Each rule for changing a cluster, through its file, a saved plan and the JSON API. No flavor runs, so nothing is created."""
 
 import json
-import subprocess
+import socket
 import time
 
 import pytest
+from cluster_operator import API_PATHS, OTHER_KEY, PATHS, Operator, new_key
 from lab import Cluster, until
+from stand_in import NAME, serving
 
-OTHER_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 43
-BUCKET = {"To": "s3://example/prod", "Endpoint": "http://127.0.0.1:9"}
 KUBERNETES = {"Swarm": None, "Kubernetes": {"Version": "1.34.3"}}
-PATHS = ["file", "plan", "api"]
-
-
-class Operator:
-    """Has a cluster's file, and one manager that stores that cluster."""
-
-    def __init__(self, managers):
-        self.managers, self.home, self.api = managers, managers.dir, managers.client("operator")
-        managers.environment["HOME"] = str(self.home)
-        managers.environment.pop("SSH_AUTH_SOCK", None)
-        self.resolved = {}
-        self.properties = {
-            "Swarm": {},
-            "Provider": {"Plugin": "exec", "Properties": {"size": "small"}},
-            "ControlPlane": {"Size": 3},
-            "Access": {"SSHKey": self.new_key("first")},
-        }
-
-    def new_key(self, name):
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.home / name], check=True)
-        return f"{self.home / name}.pub"
-
-    def write(self, fields, name="prod"):
-        properties = {key: it for key, it in (self.properties | fields).items() if it is not None}
-        document = {"kind": "cluster", "metadata": {"name": name}, "properties": properties, "options": {"Resolved": self.resolved}}
-        (self.home / "prod.yaml").write_text(json.dumps(document))
-        return self.home / "prod.yaml"
-
-    def render(self, fields, name="prod"):
-        """Without the managers, whose cluster the command would check the file against."""
-        host = self.managers.environment.pop("INFRAKIT_HOST")
-        try:
-            return self.managers.run("cluster", "render", self.write(fields, name))
-        finally:
-            self.managers.environment["INFRAKIT_HOST"] = host
-
-    def post(self, text, confirm=()):
-        request = {"text": text, "allowMissingPlugins": True, "applySet": "cluster/prod", "confirm": list(confirm)}
-        reply = self.api.post("/v1/apply", json=request)
-        return None if reply.status_code == 200 else reply.text
-
-    def create(self, **fields):
-        self.properties |= fields
-        assert self.post(self.render({})) is None
-
-    def stored(self):
-        return [self.api.ok("GET", f"/v1/objects/{it}/spec.json") for it in ("cluster/prod", "group/prod-control-plane")]
-
-    def command(self, *words):
-        result = self.managers.attempt(*words, text="")
-        return result.stdout + result.stderr if result.returncode else None
-
-    def change(self, path, fields, *options):
-        """Returns the error, if the change is refused."""
-        if path == "api":
-            return self.post(self.render(fields), options)
-        file = [self.write(fields), "--allow-missing-plugins"]
-        if path == "file":
-            return self.command("apply", *file, *options)
-        plan = self.home / "plan"
-        return self.command("plan", *file, "--out", plan, "--force") or self.command("apply", "--plan", plan, *options)
-
-    def refuses(self, fields, words, paths=PATHS):
-        before = self.stored()
-        for path in paths:
-            error = self.change(path, fields)
-            assert error and words in error, f"{path}: {error}"
-            assert self.stored() == before
-
-    def saved_keys(self):
-        return list(self.home.glob("config/infrakit/backup-keys/prod-*.key"))
 
 
 @pytest.fixture
 def operator():
-    with Cluster(1) as managers:
-        yield Operator(managers)
+    with Cluster(1) as managers, serving(managers):
+        properties = {
+            "Swarm": {},
+            "Provider": {"Plugin": NAME, "Properties": {"size": "small"}},
+            "ControlPlane": {"Size": 3},
+            "Access": {"SSHKey": new_key(managers.dir / "first")},
+        }
+        yield Operator(managers, properties, allows_missing_plugins=True)
         assert not managers.panics()
+
+
+@pytest.fixture
+def closed_port():
+    """A port that refuses connections on every local address."""
+    with socket.socket() as reserved:
+        reserved.bind(("", 0))
+        yield reserved.getsockname()[1]
+
+
+@pytest.fixture
+def bucket(closed_port):
+    return {"To": "s3://example/prod", "Endpoint": f"http://127.0.0.1:{closed_port}"}
 
 
 def test_fixed_fields_hold(operator):
@@ -97,7 +45,7 @@ def test_fixed_fields_hold(operator):
     operator.refuses({"Swarm": {"Properties": {"AddressPool": "10.64.0.0/12"}}}, "Swarm.AddressPool cannot change")
     operator.refuses({"Provider": provider | {"Plugin": "digitalocean"}}, "Provider.Plugin cannot change")
     operator.refuses(KUBERNETES, "the orchestrator cannot change")
-    assert "already run cluster/prod" in operator.post(operator.render({}, "other"))
+    assert "already run cluster/prod" in operator.post(operator.render({}, "other"), applySet="cluster/prod")
 
 
 def test_the_network_is_fixed_without_a_firewall_on_the_machines(operator):
@@ -109,7 +57,7 @@ def test_the_network_is_fixed_without_a_firewall_on_the_machines(operator):
 def test_a_new_network_must_reach_the_firewalls_on_the_machines(operator):
     operator.create()
     changed = {"Provider": operator.properties["Provider"] | {"Network": "10.8.0.0/16"}}
-    operator.refuses(changed, "the firewalls of the running machines need the new addresses", ["api"])
+    operator.refuses(changed, "the firewalls of the running machines need the new addresses", API_PATHS)
     assert operator.change("file", changed) is None
 
 
@@ -159,7 +107,7 @@ def test_a_local_manifest_is_planned_by_field_and_a_saved_plan_carries_it(operat
 def test_the_group_alone_cannot_change_the_address_pool(operator):
     operator.create()
     before = operator.stored()
-    text = json.dumps(before[1]).replace("10.192.0.0/12", "10.64.0.0/12")
+    text = json.dumps(operator.spec("group/prod-control-plane")).replace("10.192.0.0/12", "10.64.0.0/12")
     (operator.home / "group.json").write_text(text)
     file, plan = [operator.home / "group.json", "--allow-missing-plugins"], operator.home / "plan"
     for error in (
@@ -172,16 +120,16 @@ def test_the_group_alone_cannot_change_the_address_pool(operator):
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_a_risky_change_needs_a_confirmation(operator, path):
-    operator.create(Backups=BUCKET)
+def test_a_risky_change_needs_a_confirmation(operator, bucket, path):
+    operator.create(Backups=bucket)
     operator.managers.run("backup", "--export-key", operator.home / "key")
-    for fields, words, code in [
-        ({"ControlPlane": {"Size": 1}}, "one control-plane machine", "single-control-plane"),
-        ({"Backups": None}, "without Backups.To", "remove-backup-storage"),
+    for fields, words in [
+        ({"ControlPlane": {"Size": 1}}, "one control-plane machine"),
+        ({"Backups": None}, "without Backups.To"),
     ]:
         operator.refuses(fields, words, [path])
         before = operator.stored()
-        assert operator.change(path, fields, code if path == "api" else "--yes") is None
+        assert operator.change(path, fields, accepts=True) is None
         assert operator.stored() != before
         operator.properties |= fields
 
@@ -189,13 +137,14 @@ def test_a_risky_change_needs_a_confirmation(operator, path):
 def test_a_new_ssh_key_must_be_the_operators(operator):
     operator.create()
     operator.refuses({"Access": {"SSHKey": OTHER_KEY}}, "Access.SSHKey")
-    assert "cannot confirm" in operator.change("api", {"Access": {"SSHKey": OTHER_KEY}}, "ssh-key-checked")
+    assert "cannot confirm" in operator.post(operator.text({"Access": {"SSHKey": OTHER_KEY}}), confirm=["ssh-key-checked"])
     for path in ("file", "plan"):
-        assert operator.change(path, {"Access": {"SSHKey": operator.new_key(f"for-{path}")}}) is None
+        assert operator.change(path, {"Access": {"SSHKey": new_key(operator.home / f"for-{path}")}}) is None
 
 
-def test_only_the_file_changes_the_hosts(operator):
-    login = {"port": 9, "user": "root", "host_key": OTHER_KEY}
+@pytest.mark.parametrize("path", ["file", "plan"])
+def test_only_the_command_line_changes_the_hosts(operator, closed_port, path):
+    login = {"port": closed_port, "user": "root", "host_key": OTHER_KEY}
     hosts = [{"name": f"node{n}", "address": f"127.0.0.{n}", "private_address": f"192.0.2.{n}"} | login for n in range(1, 5)]
     provider = {"Plugin": "ssh", "Files": {"key-file": str(operator.home / "first")}}
     for name in ("key-file", "hosts"):
@@ -203,13 +152,18 @@ def test_only_the_file_changes_the_hosts(operator):
     # With this, the provider does not log in to the hosts.
     operator.resolved = {"ssh.hosts-checked": "true"}
     operator.create(Provider=provider | {"Hosts": hosts[:3]})
-    operator.refuses({"Provider": provider | {"Hosts": hosts}}, "Provider.Hosts", ["plan", "api"])
-    assert operator.change("file", {"Provider": provider | {"Hosts": hosts}}) is None
+    # The leader asks the provider's plugin for the layout.
+    (operator.home / "hosts.json").write_text(json.dumps(hosts[:3]))
+    operator.managers.start("ssh", "plugin", "start", "ssh", f"--set=hosts={operator.home}/hosts.json", f"--set=key-file={operator.home}/first")
+    operator.managers.wait_for_plugin("ssh")
+    operator.refuses({"Provider": provider | {"Hosts": hosts}}, "Provider.Hosts", API_PATHS)
+    assert operator.change(path, {"Provider": provider | {"Hosts": hosts}}) is None
+    assert operator.spec("cluster/prod")["properties"]["Provider"]["Hosts"] == hosts
 
 
-def test_a_new_storage_is_checked(operator):
+def test_a_new_storage_is_checked(operator, bucket):
     operator.create()
-    operator.refuses({"Backups": BUCKET}, "Backups.To")
+    operator.refuses({"Backups": bucket}, "Backups.To")
     operator.refuses({"Backups": {"To": "/var/tmp"}}, "Backups.To")
     operator.refuses({"Backups": {"To": "/srv/backups"}}, "Backups.To")
 
@@ -217,9 +171,9 @@ def test_a_new_storage_is_checked(operator):
 @pytest.mark.parametrize("path", ["file", "plan"])
 def test_backups_begin_only_with_a_saved_key(operator, path):
     operator.create(Backups="none")
-    operator.refuses({"Backups": None}, "backup key", ["api"])
+    operator.refuses({"Backups": None}, "backup key", API_PATHS)
     assert operator.change(path, {"Backups": None}) is None
-    assert operator.saved_keys()
+    assert list(operator.home.glob("config/infrakit/backup-keys/prod-*.key"))
 
 
 @pytest.mark.parametrize("path", PATHS)
