@@ -7,10 +7,7 @@ pub(crate) mod ca;
 pub(crate) mod changes;
 mod cloud_config;
 pub(crate) mod cluster;
-pub(crate) mod cluster_access;
 mod cluster_backup;
-mod cluster_endpoint;
-pub(crate) mod cluster_spec;
 pub(crate) mod context;
 pub(crate) mod dev;
 pub(crate) mod doctor;
@@ -37,7 +34,6 @@ pub(crate) mod schema;
 #[cfg(feature = "screen")]
 mod screen;
 pub(crate) mod secret;
-mod served;
 pub(crate) mod status;
 pub(crate) mod template;
 pub(crate) mod tfstate;
@@ -50,15 +46,17 @@ pub(crate) mod watch;
 pub(crate) mod whoami;
 pub(crate) mod why;
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::future::Future;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{Addresses, Client};
+use api::Client;
 use clap::{ArgMatches, Args};
+use cluster_ops::managers::connect::{self, LOCAL};
+use cluster_ops::managers::contexts;
+use cluster_ops::plugins::local;
 use model::access::Secret;
 use model::{Millis, PluginName};
 use spi::Directory;
@@ -67,13 +65,13 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::contexts;
-use crate::following;
 use crate::global::{Global, LogFormat, PluginsFlag};
 use crate::input::read_text;
 use crate::output;
 use crate::report::{self, Failure};
-use crate::token_login;
+
+pub(crate) use cluster_ops::console::confirm;
+pub(crate) use cluster_ops::managers::requests::request_id;
 
 /// How much later than others a part of a command may hear Ctrl-C.
 const HEARD_WITHIN: Duration = Duration::from_millis(50);
@@ -92,17 +90,6 @@ pub(crate) async fn interruptible(command: impl Future<Output = Result<u8, Failu
     }
 }
 
-/// Hears Ctrl-C from this call on, and not only when it is waited for: it has to be called before anything is shown that
-/// somebody could interrupt.
-pub(crate) fn interrupted() -> Result<impl Future<Output = ()>, Failure> {
-    let heard = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt());
-    let mut heard =
-        heard.map_err(|error| Failure::new("cannot install the Ctrl-C handler").cause(error.to_string()))?;
-    Ok(async move {
-        heard.recv().await;
-    })
-}
-
 /// Waits for what the managers do anyway. Ctrl-C ends the waiting, and says that the work goes on.
 pub(crate) async fn watching<T>(
     group: &str,
@@ -119,76 +106,6 @@ pub(crate) async fn watching<T>(
     }
 }
 
-/// The id of a request: a repeated one gets the first reply.
-pub(crate) fn request_id() -> Vec<u8> {
-    api::request_id_bytes(model::RequestId(rand::random()))
-}
-
-/// What scripts of Docker's InfraKit have in INFRAKIT_HOST.
-pub(crate) const LOCAL: &str = "local";
-
-/// Whether somebody who says this names managers: `local` does if it is a saved context.
-fn names_managers(host: &str, is_context: impl Fn(&str) -> bool) -> bool {
-    !host.is_empty() && (host != LOCAL || is_context(host))
-}
-
-/// The managers that the user named.
-pub(crate) fn named_host(global: &Global) -> Option<&str> {
-    // One that cannot be read is named, too: its error is told.
-    let is_context = |name: &str| !matches!(contexts::load(name), Ok(None));
-    global.host.as_deref().filter(|host| names_managers(host, is_context))
-}
-
-/// The managers that the user named, or else the context from `context use`.
-fn chosen_host(global: &Global) -> Result<Option<String>, Failure> {
-    if global.host.as_deref().is_some_and(|it| !it.is_empty()) {
-        return Ok(named_host(global).map(str::to_owned));
-    }
-    match contexts::selected()? {
-        None => Ok(None),
-        Some(name) if contexts::load(&name)?.is_some() => Ok(Some(name)),
-        Some(name) if name == LOCAL => Ok(Some(crate::hosts::local_managers())),
-        Some(name) => Err(Failure::usage(format!("the selected context `{name}` no longer exists")).remedy(
-            "select another with `infrakit context use NAME`, or run `infrakit context use default`",
-        )),
-    }
-}
-
-/// A client of the managers that the user named, with the saved credentials for them, or else those of `INFRAKIT_TOKEN`.
-pub(crate) async fn client(global: &Global) -> Result<Client, Failure> {
-    let (addresses, context) = managers(global)?;
-    match context {
-        Some(_) => saved_client(global),
-        None => Ok(Client::new(&addresses, token_login::from_environment(&addresses).await?.as_ref())?),
-    }
-}
-
-/// Like [`client`], without `INFRAKIT_TOKEN`: where a manager is started, that variable holds its join token.
-pub(crate) fn saved_client(global: &Global) -> Result<Client, Failure> {
-    let (addresses, context) = managers(global)?;
-    let Some(context) = context else { return Ok(Client::new(&addresses, None)?) };
-    let is_local = |it: &str| it.contains('/') || api::local::socket_of(it).is_some_and(|it| it.exists());
-    match chosen_host(global)?.as_deref() {
-        Some(name) if !is_address(name) && context.has_socket() => {
-            report::warn(
-                "the context connects through a local socket, so the context's role is ignored; log in at HOST:PORT instead",
-            );
-            Ok(Client::as_user(&addresses, &context.credentials()?)?)
-        }
-        Some(name) if !is_address(name) => following::client(name, context),
-        // On a manager's host, a user who names no context is the local admin.
-        None if !addresses.iter().any(is_local) && contexts::load(contexts::DEFAULT)?.is_some() => {
-            following::client(contexts::DEFAULT, context)
-        }
-        _ => Ok(Client::new(&addresses, Some(&context.credentials()?))?),
-    }
-}
-
-/// As opposed to the name of a context.
-fn is_address(host: &str) -> bool {
-    host.contains([':', ',', '/'])
-}
-
 /// Whether a command about plugins means those of the managers, and not those in this machine's plugin directory.
 ///
 /// `--host` always means the managers. Scripts often export `INFRAKIT_HOST` and still call local plugins directly, so the variable and
@@ -200,7 +117,7 @@ pub(crate) fn means_cluster_plugins(global: &Global) -> bool {
         Some(PluginsFlag::Host) if is_named => true,
         _ => {
             !has_local_plugins(global)
-                && (!matches!(chosen_host(global), Ok(None))
+                && (!matches!(connect::chosen_host(global.host()), Ok(None))
                     || matches!(contexts::load(contexts::DEFAULT), Ok(Some(_))))
         }
     }
@@ -210,38 +127,10 @@ fn has_local_plugins(global: &Global) -> bool {
     plugins_dir(global).is_ok_and(|dir| Directory::new(dir).list().is_ok_and(|it| !it.is_empty()))
 }
 
-/// The addresses of the managers that the user named, and the saved context for them.
-fn managers(global: &Global) -> Result<(Addresses, Option<contexts::Context>), Failure> {
-    let named = chosen_host(global)?;
-    let named = named.as_deref();
-    let context = match named {
-        Some(host) if is_address(host) => None,
-        Some(host) => Some(contexts::load(host)?.ok_or_else(|| {
-            Failure::usage(format!("`{host}` is neither an address nor a saved context")).remedy(
-                "set --host or INFRAKIT_HOST to HOST:PORT[,HOST:PORT...], or to a name from `infrakit \
-                     context ls`",
-            )
-        })?),
-        None => contexts::load(contexts::DEFAULT)?,
-    };
-    let local = crate::hosts::local_managers();
-    let host = context.as_ref().map_or(named.unwrap_or(&local), |context| &context.managers);
-    let addresses = addresses(host)?;
-    let context = match context {
-        Some(context) => Some(context),
-        None => contexts::of(&addresses)?,
-    };
-    Ok((addresses, context))
-}
-
 /// The host that the user has named or selected, unless that is this machine for certain.
 pub(crate) fn other_host(global: &Global) -> Option<String> {
     let named = global.host.clone().filter(|it| !it.is_empty());
     named.or_else(|| contexts::selected().ok()?).filter(|it| it != LOCAL && !it.starts_with(['/', '.']))
-}
-
-pub(crate) fn addresses(host: &str) -> Result<Addresses, Failure> {
-    Addresses::parse(host).map_err(|error| Failure::from(error).exit(report::USAGE))
 }
 
 /// What a command of this program would make of these words.
@@ -258,39 +147,6 @@ pub(crate) fn wrong(error: &clap::Error) -> Failure {
     Failure::usage(error.to_string().trim_start_matches("error: ").trim_end())
 }
 
-/// The plugin directory: `--plugins-dir`, or as the environment says.
-pub(crate) fn plugins_dir(global: &Global) -> Result<PathBuf, Failure> {
-    if let Some(path) = global.plugins_dir.clone().filter(|path| !path.as_os_str().is_empty()) {
-        return Ok(path);
-    }
-    Directory::by_environment(|name| std::env::var(name).ok(), std::env::home_dir()).ok_or_else(|| {
-        Failure::usage("no plugin directory is set").remedy("pass --plugins-dir or set INFRAKIT_PLUGINS_DIR")
-    })
-}
-
-/// What `--set KEY=VALUE` says.
-pub(crate) fn plugin_options(written: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let pair = |option: &String| match option.split_once('=') {
-        Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
-        None => Err(Failure::usage(format!("--set {option}: expected KEY=VALUE"))),
-    };
-    written.iter().map(pair).collect()
-}
-
-/// Serves a plugin of a kind that is built in, by this process.
-pub(crate) async fn serve_built_in(
-    name: &str,
-    directory: &Path,
-    options: BTreeMap<String, String>,
-) -> Result<spi::Running, Failure> {
-    let cannot = |why: String| Failure::new(format!("cannot start plugin `{name}`")).cause(why);
-    let kind = builtin::kind(name).ok_or_else(|| cannot("it is not a built-in plugin".to_owned()))?;
-    // What the environment says of plugins is meant for others.
-    let made = builtin::plugin(kind, name, directory, options, |_| None).await;
-    let plugin = made.map_err(|error| cannot(error.to_string()))?;
-    spi::serve(directory, name, plugin).map_err(|error| cannot(error.to_string()))
-}
-
 /// A plugin by its name.
 pub(crate) fn plugin(global: &Global, name: &str) -> Result<(PluginName, spi::Client), Failure> {
     let name = PluginName::check(name).map_err(|why| Failure::usage(why.to_string()))?;
@@ -299,12 +155,8 @@ pub(crate) fn plugin(global: &Global, name: &str) -> Result<(PluginName, spi::Cl
         static WARNED: std::sync::Once = std::sync::Once::new();
         WARNED.call_once(|| report::warn("--host is ignored: this command calls a plugin on this machine"));
     }
-    let found = directory.find(&name).map_err(|error| {
-        Failure::from(error)
-            .cause(format!("no plugin with that name was found in {}", directory.path().display()))
-            .remedy("run `infrakit plugin ls` to list the plugins")
-    })?;
-    Ok((name, found.client()))
+    let client = local::find(&directory, &name)?;
+    Ok((name, client))
 }
 
 /// A plugin by its name, if it serves the interface.
@@ -314,13 +166,8 @@ pub(crate) async fn plugin_of_kind(
     interface: &str,
 ) -> Result<(PluginName, spi::Client), Failure> {
     let (name, client) = plugin(global, name)?;
-    let hello = client.hello().await?;
-    if hello.serves(interface, name.subtype()) {
-        return Ok((name, client));
-    }
-    Err(Failure::usage(format!("plugin `{name}` does not implement {interface}"))
-        .cause(hello.lacks(interface, name.subtype()))
-        .remedy("run `infrakit plugin ls` to list each plugin's interfaces"))
+    local::require_interface(&name, &client, interface).await?;
+    Ok((name, client))
 }
 
 /// The unlock key of a data directory: from this file, or from the environment.
@@ -336,44 +183,6 @@ pub(crate) fn unlock_key(file: Option<&Path>) -> Result<Option<Secret>, Failure>
 
 pub(crate) fn duration(text: &str) -> Result<Duration, Failure> {
     Millis::parse_go(text).map(|span| Duration::from_millis(span.0)).map_err(Failure::usage)
-}
-
-/// Asks for confirmation. Without a terminal and without --yes it fails.
-#[allow(clippy::print_stderr)]
-pub(crate) async fn confirm(yes: bool, effect: &str, name: &str) -> Result<(), Failure> {
-    if yes {
-        return Ok(());
-    }
-    let refuse = |what: &str| Failure::new(what).exit(report::REFUSED);
-    if !std::io::stdin().is_terminal() {
-        return Err(refuse(&format!("{effect}: confirmation required"))
-            .remedy("pass --yes, or run the command in a terminal; nothing was changed"));
-    }
-    let interrupted = interrupted()?;
-    eprint!("{effect}.\nType `{name}` to continue: ");
-    let _ = std::io::stderr().flush();
-    // Whoever is asked may press Ctrl-C instead, so the terminal is read on a thread of its own.
-    let reading = tokio::task::spawn_blocking(|| {
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer).map(|_| answer)
-    });
-    let answer = tokio::select! {
-        answer = reading => answer,
-        () = interrupted => {
-            eprintln!();
-            return Err(refuse("interrupted; nothing was changed").exit(report::INTERRUPTED));
-        }
-    };
-    match answer {
-        Ok(Ok(answer)) if answer.trim() == name => Ok(()),
-        _ => Err(refuse("not confirmed; nothing was changed")),
-    }
-}
-
-/// Uses no huge pages: at rest, a third of what a daemon has in them is empty. Programs that it starts inherit that.
-pub(crate) fn use_small_pages() {
-    // Where the kernel cannot, it stays as it is.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// Sends the logs of a daemon to the standard error, in colour only on a terminal.
@@ -401,20 +210,17 @@ pub(crate) fn version(global: &Global) -> Result<u8, Failure> {
     Ok(0)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The managers that the user named.
+pub(crate) fn named_host(global: &Global) -> Option<&str> {
+    connect::named_host(global.host())
+}
 
-    #[test]
-    fn what_old_scripts_export_means_the_default() {
-        for (host, is_context, names) in [
-            ("local", false, false),
-            ("local", true, true),
-            ("", false, false),
-            ("m1:7701", false, true),
-            ("prod", false, true),
-        ] {
-            assert_eq!(names_managers(host, |_| is_context), names, "{host} {is_context}");
-        }
-    }
+/// See [`connect::client`].
+pub(crate) async fn client(global: &Global) -> Result<Client, Failure> {
+    connect::client(global.host()).await
+}
+
+/// See [`local::plugins_dir`].
+pub(crate) fn plugins_dir(global: &Global) -> Result<PathBuf, Failure> {
+    local::plugins_dir(global.plugins_dir.as_deref())
 }

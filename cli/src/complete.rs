@@ -5,10 +5,10 @@ use std::time::Duration;
 use api::{Client, proto as pb};
 use clap::{Args, Command, FromArgMatches};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
+use cluster_ops::managers::contexts;
 
 use crate::commands::changes::summaries;
 use crate::commands::{client, playbook, plugins_dir};
-use crate::contexts;
 use crate::global::Global;
 use crate::report::Failure;
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use clap::Args;
 use model::draft::{self, Converted, LARGEST_FILE, Yaml};
-use model::problem::Problems;
 use spi::Scripts;
 use spi::http::{self, Trust};
 use template::{Pass, Rendered, Scope};
@@ -104,14 +103,8 @@ pub(crate) fn map_of(
 }
 
 fn told(converted: Converted) -> String {
-    warn(&converted.warnings);
+    cluster_ops::console::warn_of(&converted.warnings);
     converted.json
-}
-
-pub(crate) fn warn(warnings: &Problems) {
-    for warning in warnings.to_string().lines() {
-        report::warn(warning);
-    }
 }
 
 /// How long a URL may take.

@@ -32,6 +32,12 @@ pub(crate) struct Global {
     pub(crate) flag_for_plugins: Option<PluginsFlag>,
 }
 
+impl Global {
+    pub(crate) fn host(&self) -> Option<&str> {
+        self.host.as_deref()
+    }
+}
+
 /// Which flag on the command line says where the plugins are. Environment variables do not count.
 #[derive(Clone, Copy)]
 pub(crate) enum PluginsFlag {

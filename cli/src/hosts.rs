@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use cluster_ops::managers::contexts;
 use model::draft::{self, Yaml};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::contexts;
 use crate::report::{self, Failure};
 
 /// Machines, as the file has them.
@@ -30,17 +30,6 @@ pub(crate) type Hosts = BTreeMap<String, Host>;
 pub(crate) fn file() -> Option<PathBuf> {
     let set = |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
     set("INFRAKIT_HOSTS_FILE").or_else(|| Some(home()?.join("hosts")))
-}
-
-/// The addresses that commands use when no host or context is selected.
-pub(crate) fn local_managers() -> String {
-    let named = std::env::var("INFRAKIT_LOCAL_MANAGERS").ok().filter(|it| !it.is_empty());
-    named.unwrap_or_else(|| "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703".to_owned())
-}
-
-/// The address of the manager that `up` and `plugin start manager` run.
-pub(crate) fn first_local_manager() -> String {
-    local_managers().split(',').take(1).collect()
 }
 
 /// `INFRAKIT_HOME`, or `~/.infrakit`.

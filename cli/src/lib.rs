@@ -4,21 +4,16 @@
 
 mod commands;
 mod complete;
-mod contexts;
 mod examples;
-mod feature_level;
 mod fields;
 mod file_url;
 mod files;
-mod following;
 mod global;
 mod help;
 mod hosts;
 mod immediate;
 mod input;
-mod lint;
 mod manual;
-mod origin;
 mod original;
 mod output;
 #[cfg(all(test, feature = "default"))]
@@ -29,9 +24,10 @@ mod reference;
 mod report;
 mod settings;
 mod systemd;
+mod terminal;
 mod tips;
-mod token_login;
 
+use cluster_ops::managers::following;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -50,6 +46,7 @@ use report::Failure;
 
 /// Runs the command that the process arguments name.
 pub fn main() -> ExitCode {
+    cluster_ops::console::install(&terminal::Terminal);
     manual::complete(command);
     let command = command();
     let arguments = original::aliases::arguments(&command);
@@ -101,7 +98,7 @@ pub fn main() -> ExitCode {
         }
     };
     let result = runtime.block_on(following::during(Box::pin(run(cli))));
-    commands::cluster_access::connection::close_all();
+    cluster_ops::access::connection::close_all();
     // A task that hangs in a call must not hold the program.
     runtime.shutdown_background();
     match result {

@@ -1,5 +1,6 @@
 //! Data to the standard output: tables for people, versioned JSON and YAML for programs.
 
+use cluster_ops::wording::seconds_since;
 use std::io::{IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table, presets};
@@ -8,6 +9,8 @@ use serde_json::{Value, json};
 
 use crate::global::{API_VERSION, Format};
 use crate::report::Failure;
+
+pub(crate) use cluster_ops::wording::{ago, counted, span};
 
 /// Writes one line, with everything escaped that would make it another one or control the terminal: ids and
 /// messages come from plugins.
@@ -171,39 +174,15 @@ pub(crate) fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String
     text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
-/// `1 member` or `2 members`.
-pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
-    let count = count.to_string();
-    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
-}
-
-/// How long ago a time was, for people.
-pub(crate) fn ago(at_ms: u64) -> String {
-    format!("{} ago", span(seconds_since(at_ms)))
-}
-
 /// The same, when it was longer ago than so many seconds.
 pub(crate) fn ago_if_longer(at_ms: u64, seconds: i64) -> Option<String> {
     (seconds_since(at_ms) > seconds).then(|| ago(at_ms))
-}
-
-fn seconds_since(at_ms: u64) -> i64 {
-    (jiff::Timestamp::now().as_millisecond() - at_ms as i64).max(0) / 1000
 }
 
 /// How long it is until then; nothing when it has passed.
 pub(crate) fn from_now(at_ms: u64) -> Option<String> {
     let left = at_ms as i64 - jiff::Timestamp::now().as_millisecond();
     (left > 0).then(|| span((left + 999) / 1000))
-}
-
-pub(crate) fn span(seconds: i64) -> String {
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3600 => format!("{}m", seconds / 60),
-        3600..86_400 => format!("{}h", seconds / 3600),
-        _ => format!("{}d", seconds / 86_400),
-    }
 }
 
 pub(crate) fn volume_json(it: &api::proto::Volume) -> Value {

@@ -1,5 +1,6 @@
 //! Progress: one line that is redrawn on a terminal, lines of a log otherwise.
 
+use cluster_ops::console::StepDisplay;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -61,9 +62,14 @@ impl Steps {
         Self { bar: bar("{elapsed:>7}    {wide_msg}"), began: Instant::now(), log: Log::default() }
     }
 
-    /// Something is done.
+    fn line(&self, what: &str) -> String {
+        format!("{:7.1} s  {}", self.began.elapsed().as_secs_f64(), escape::line(what))
+    }
+}
+
+impl StepDisplay for Steps {
     #[allow(clippy::print_stderr)]
-    pub(crate) fn done(&self, what: &str) {
+    fn done(&self, what: &str) {
         let line = self.line(what);
         match &self.bar {
             Some(bar) => bar.println(line),
@@ -71,9 +77,8 @@ impl Steps {
         }
     }
 
-    /// What is waited for, and why. In a log it is told when it is new, and again after a while.
     #[allow(clippy::print_stderr)]
-    pub(crate) fn waits(&mut self, what: &str, why: &str) {
+    fn waits(&mut self, what: &str, why: &str) {
         match &self.bar {
             Some(bar) if why.is_empty() => bar.set_message(escape::line(what)),
             Some(bar) => bar.set_message(escape::line(&format!("{what}; {why}"))),
@@ -82,17 +87,12 @@ impl Steps {
         }
     }
 
-    /// Like [`waits`](Self::waits), but a log gets the reason too.
-    pub(crate) fn explains(&mut self, what: &str, why: &str) {
+    fn explains(&mut self, what: &str, why: &str) {
         if self.bar.is_some() || why.is_empty() {
             self.waits(what, why);
         } else if self.log.is_due(what, Instant::now()) {
             self.done(&format!("{what}; {why}"));
         }
-    }
-
-    fn line(&self, what: &str) -> String {
-        format!("{:7.1} s  {}", self.began.elapsed().as_secs_f64(), escape::line(what))
     }
 }
 

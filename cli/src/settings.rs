@@ -77,7 +77,7 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
         Failure::new(what).remedy("fix the file; deploy/infrakit.yaml shows every option").exit(INVALID_FILE)
     };
     let (found, warnings) = draft::options_with_warnings(path, bytes)?;
-    crate::files::warn(&warnings);
+    cluster_ops::console::warn_of(&warnings);
     let known = known(command);
     let line_of = |option: &str| found.iter().find(|it| it.key == option).map_or(1, |it| it.place.line);
     let (mut settings, mut problems) = (Vec::new(), Vec::new());

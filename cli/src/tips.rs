@@ -1,11 +1,11 @@
 //! The tips of wrong usage: a tip must never lead to a command that does more than the one that was meant.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::builder::{OsStr, Resettable};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Command, Error};
+use cluster_ops::plugins::tips::for_plugin_name;
 
 /// Commands that take something away: whoever means them types them.
 const NEVER: [&str; 13] = [
@@ -115,31 +115,6 @@ fn for_group_verb(verb: &str) -> Option<&'static str> {
     })
 }
 
-/// The tip for a plugin name of Docker's InfraKit, such as `instance-file` or `infrakit-flavor-vanilla`, whose kind is built in.
-pub(crate) fn for_plugin_name(name: &str) -> Option<String> {
-    for_plugin_names(std::iter::once(name))
-}
-
-/// The same for all plugins that a spec file names and that are not running.
-pub(crate) fn for_plugin_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
-    let entries: BTreeSet<String> = names.filter_map(start_entry).collect();
-    let entries = Vec::from_iter(entries).join(" ");
-    (!entries.is_empty()).then(|| {
-        format!(
-            "built-in plugins have no `instance-` or `flavor-` prefix; drop it, or keep the name with `infrakit plugin start \
-             {entries}`"
-        )
-    })
-}
-
-/// The `KIND:NAME` that serves a built-in plugin under such a name.
-fn start_entry(name: &str) -> Option<String> {
-    let plugin = name.split('/').next().unwrap_or_default();
-    let plugin = plugin.strip_prefix("infrakit-").unwrap_or(plugin);
-    let kind = plugin.strip_prefix("instance-").or_else(|| plugin.strip_prefix("flavor-"))?;
-    builtin::kind(kind).map(|_| format!("{kind}:{plugin}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -174,7 +149,9 @@ mod tests {
         ] {
             assert!(told(words).contains(tip), "{words:?}: {}", told(words));
         }
-        let both = for_plugin_names(["instance-file", "flavor-vanilla", "instance-file"].into_iter());
+        let both = cluster_ops::plugins::tips::for_plugin_names(
+            ["instance-file", "flavor-vanilla", "instance-file"].into_iter(),
+        );
         assert!(both.expect("a tip").ends_with("plugin start file:instance-file vanilla:flavor-vanilla`"));
         assert_eq!((for_plugin_name("instance-nosuch"), for_plugin_name("file")), (None, None));
     }

@@ -1,7 +1,5 @@
 //! `infrakit boot`: the arguments and the output of [`agent::boot`].
 
-pub(super) mod check;
-
 use std::path::PathBuf;
 
 use agent::boot::{Outcome, STATE_DIR};

@@ -20,7 +20,6 @@ pub(crate) mod scale;
 pub(crate) mod summaries;
 pub(crate) mod switch;
 mod takeovers;
-pub(crate) mod validation;
 pub(crate) mod wait;
 mod wait_group;
 pub(crate) mod wait_object;
@@ -36,9 +35,11 @@ use declared::Files;
 use request::Consent;
 use saved::Out;
 
-pub(crate) use apply::{commit_declared, commit_text, finish, finish_commit};
+pub(crate) use apply::{
+    commit_declared, commit_if_revision, commit_quietly, commit_text, finish, finish_commit,
+};
 pub(crate) use deadline::Deadline;
-pub(crate) use declared::{Declared, Named};
+pub(crate) use declared::Named;
 pub(crate) use names::{Target, group_name, is_object, key};
 pub(crate) use request::{DryRun, Wait, about, briefly};
 pub(crate) use wait_group::{wait_for, wait_for_rollout, wait_until_destroyed};

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use api::external_grpc::RESIZER;
 use api::{Addresses, BadCertificate, JoinToken, tls, yaml};
+use cluster_ops::managers::contexts::write_privately;
+use cluster_ops::managers::token_login;
 use serde_json::json;
 
-use crate::contexts::write_privately;
 use crate::output::rfc3339;
 use crate::report::{self, Failure};
-use crate::token_login;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

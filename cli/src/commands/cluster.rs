@@ -1,41 +1,18 @@
 //! `infrakit cluster` and `infrakit ssh`: a whole Kubernetes cluster or Swarm from one file.
 
-mod account;
 mod backups;
-mod catalog;
-mod checks;
-mod create;
-mod delete;
 mod drill;
-mod fencing;
-mod growth;
-mod handover;
 mod init;
-mod local_backup;
+mod lifecycle;
 mod login;
-mod managers;
-mod newer_volumes;
-mod old_machines;
-mod program;
-mod protection;
-mod recover;
-mod refusals;
-mod repair;
-mod restore;
-mod restore_steps;
-mod seed;
-mod session;
 pub(crate) mod shell;
 mod source;
-mod teardown;
-mod trust;
-mod upgrade;
 mod versions;
 
 use clap::Subcommand;
+use cluster_ops::access::home::Record;
+use cluster_ops::spec::update::{ClusterUpdate, client_of};
 
-use super::cluster_access::home::Record;
-use super::cluster_spec::update::{ClusterUpdate, client_of};
 use super::named_host;
 use crate::global::Global;
 use crate::output;
@@ -56,7 +33,7 @@ pub(crate) enum ClusterVerb {
     /// Checks the file with the provider, shows the plan, and asks for confirmation. The command ends when a test workload has
     /// reached another node. It leaves an InfraKit context, and a kubeconfig entry or a Docker context. If it
     /// fails or is interrupted, run it again. To change the cluster later, use `infrakit apply FILE`.
-    Create(create::CreateArgs),
+    Create(lifecycle::CreateArgs),
     /// Print the groups and other objects that a cluster's file expands to
     Render(Source),
     /// Get access to an existing cluster, with the provider's credentials and the SSH key
@@ -65,7 +42,7 @@ pub(crate) enum ClusterVerb {
     ///
     /// The commands verify a machine by the fingerprint in its tag. Use this command for a machine that InfraKit 0.5.0 has
     /// created, or whose key you have replaced. It connects to nothing, and changes only your own configuration.
-    Trust(trust::TrustArgs),
+    Trust(login::TrustArgs),
     /// Forward local ports to a cluster's APIs and private nodes over SSH, until you press Ctrl-C
     Tunnel(shell::TunnelArgs),
     /// Give the managers your current credentials for the provider and the backups, without replacing a machine
@@ -80,17 +57,17 @@ pub(crate) enum ClusterVerb {
     /// control plane. Workers and their volumes stay. An old machine that holds volumes is stopped and kept. On `ssh`
     /// without a spare host, the old hosts are reset first, and keep their volumes. If the command fails or is interrupted,
     /// run it again.
-    Restore(restore::RestoreArgs),
+    Restore(lifecycle::RestoreArgs),
     /// Repair a cluster that has lost its quorum, from one surviving control-plane machine
     ///
     /// That machine becomes the only voter of etcd or the Swarm, and of the managers, and then creates the others again.
     /// The command needs no backup, and repairs nothing while the cluster has its quorums.
-    Recover(recover::RecoverArgs),
+    Recover(lifecycle::RecoverArgs),
     /// Install this release of InfraKit on a cluster's managers, without replacing a machine
     ///
     /// Restarts one manager at a time. A manager that does not come back gets its old program again, and the command
     /// stops. To upgrade Kubernetes or Docker, change the version in the file, and run `infrakit apply`.
-    Upgrade(upgrade::UpgradeArgs),
+    Upgrade(lifecycle::UpgradeArgs),
     /// Prove on a throwaway copy that a cluster survives failures, a rollout and a restore
     ///
     /// Shows what it will create, and asks for confirmation. While it writes to the copy, it breaks a worker, destroys the leader's
@@ -109,7 +86,7 @@ pub(crate) enum ClusterVerb {
     /// Lists what will be deleted, and asks for the cluster's name. The command needs only the provider's credentials, so it
     /// also deletes a dead or half-created cluster. It refuses while anything in the cluster is protected. The data on the
     /// machines' disks is lost, except on the hosts of `ssh`. If the command is interrupted, the managers start again.
-    Delete(delete::DeleteArgs),
+    Delete(lifecycle::DeleteArgs),
     /// Renew the credentials and the address that kubectl or Docker uses; they start this command
     #[command(hide = true)]
     Refresh {
@@ -122,23 +99,23 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
     match verb {
         ClusterVerb::Init(args) => init::run(args, global).await,
         ClusterVerb::Versions => versions::run(global),
-        ClusterVerb::Create(args) => Box::pin(create::run(args, global)).await,
+        ClusterVerb::Create(args) => Box::pin(lifecycle::create(args, global)).await,
         ClusterVerb::Render(source) => render(&source, global).await,
         ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,
-        ClusterVerb::Trust(args) => trust::run(args, global).await,
+        ClusterVerb::Trust(args) => login::trust(args, global).await,
         ClusterVerb::Tunnel(args) => Box::pin(shell::tunnel(args)).await,
         ClusterVerb::UpdateCredentials(source) => Box::pin(login::update_credentials(&source, global)).await,
         ClusterVerb::Backup(source) => Box::pin(backups::take(&source, global)).await,
         ClusterVerb::Backups(source) => Box::pin(backups::list(&source, global)).await,
-        ClusterVerb::Restore(args) => Box::pin(restore::run(args, global)).await,
-        ClusterVerb::Recover(args) => Box::pin(recover::run(args, global)).await,
-        ClusterVerb::Upgrade(args) => Box::pin(upgrade::run(args, global)).await,
+        ClusterVerb::Restore(args) => Box::pin(lifecycle::restore(args, global)).await,
+        ClusterVerb::Recover(args) => Box::pin(lifecycle::recover(args, global)).await,
+        ClusterVerb::Upgrade(args) => Box::pin(lifecycle::upgrade(args, global)).await,
         ClusterVerb::Drill(args) => return Box::pin(drill::run(args, global)).await,
         ClusterVerb::TakeBackup { through_socket } => {
             Box::pin(super::cluster_backup::take(through_socket)).await
         }
-        ClusterVerb::Delete(args) => Box::pin(delete::run(args, global)).await,
-        ClusterVerb::Refresh { name } => super::cluster_endpoint::run(&name).await,
+        ClusterVerb::Delete(args) => Box::pin(lifecycle::delete(args, global)).await,
+        ClusterVerb::Refresh { name } => login::refresh(&name).await,
     }
     .map(|()| 0)
 }
@@ -146,7 +123,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
 async fn render(source: &Source, global: &Global) -> Result<(), Failure> {
     let mut file = source.read().await?;
     if Record::load(&file.name)?.context.is_some() || named_host(global).is_some() {
-        let client = client_of(&file.name, global).await?;
+        let client = client_of(&file.name, global.host()).await?;
         file = ClusterUpdate::new(file, &client).await?.file;
     } else {
         file.resolve().await?;

@@ -1,6 +1,4 @@
-//! `infrakit cluster take-backup`, and the credentials that the backups of a `cluster` need on the operator's machine.
-
-pub(super) mod credentials;
+//! `infrakit cluster take-backup`.
 
 use cluster_backup::Error;
 use cluster_backup::archive::Chunks;

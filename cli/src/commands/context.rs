@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use api::proto as pb;
 use clap::Subcommand;
+use cluster_ops::managers::connect::{LOCAL, addresses, managers};
+use cluster_ops::managers::contexts::{self, Context};
 use serde_json::{Value, json};
 
-use super::{LOCAL, addresses, client, managers, named_host};
-use crate::contexts::{self, Context};
+use super::{client, named_host};
 use crate::global::Global;
 use crate::hosts::{self, Host};
 use crate::output;
@@ -179,13 +180,13 @@ async fn update(name: &str, managers: &str, replace: bool) -> Result<(), Failure
     contexts::update(name, &loaded, |context| {
         context.managers =
             contexts::join(given.iter().chain(context.managers.split(',').filter(|_| !replace)));
-        context.discovered = crate::following::discovered(&client, &status);
+        context.discovered = cluster_ops::managers::following::discovered(&client, &status);
     })
 }
 
 /// Returns a confirmation. A saved context is exported without calling the cluster.
 async fn export(directory: &Path, global: &Global) -> Result<String, Failure> {
-    let files = match managers(global)?.1 {
+    let files = match managers(global.host())?.1 {
         Some(context) => {
             let pem = context.credentials()?.to_pem_files();
             vec![("ca.pem", pem.authorities), ("cert.pem", pem.certificate), ("key.pem", pem.key)]

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use api::proto as pb;
 use clap::Args;
+use cluster_ops::plugins::served::{self, Served};
+use cluster_ops::spec::declared::Declared;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::changes::{Declared, Named, Wait, about, commit_declared, deletion, wait_until_destroyed};
+use super::changes::{Named, Wait, about, commit_declared, deletion, wait_until_destroyed};
 use super::manager::configured;
-use super::served::{self, Served};
 use super::{client, start_logging, up};
 use crate::files::Reading;
 use crate::global::Global;
@@ -198,7 +199,7 @@ async fn destroy_groups(global: &Global) -> Result<(), Failure> {
         .collect();
     if !keys.is_empty() {
         // They may use each other, so they are deleted together.
-        let own = list().await?.groups.into_iter().filter(|it| !super::changes::summaries::is_owned(it));
+        let own = list().await?.groups.into_iter().filter(|it| !cluster_ops::managers::members::is_owned(it));
         keys.extend(own.map(|it| model::ObjectKey::group(&it.id.into())));
         deletion::start(&client, &keys, false).await?;
         return deletion::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;

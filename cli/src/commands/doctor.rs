@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use api::proto::{DiagnoseRequest, Finding};
 use api::{Client, Code};
+use cluster_ops::managers::members;
+use cluster_ops::spec::update::stored;
 use diagnosis::doctor::finding::{self, bad, good, of_plugin, warning};
 use diagnosis::doctor::{CALL_TIMEOUT, diagnose};
 use kit::escape;
@@ -12,8 +14,6 @@ use model::tags;
 use serde_json::{Value, json};
 use spi::{Directory, Location};
 
-use super::cluster_access::members;
-use super::cluster_spec::update::stored;
 use super::{client, has_local_plugins, means_cluster_plugins, plugins_dir};
 use crate::global::Global;
 use crate::output;
@@ -29,7 +29,8 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let diagnosis = cluster(global, is_remote || is_elsewhere).await;
     let is_remote = is_remote || is_elsewhere && diagnosis.is_ok();
     let mut findings = diagnosis.unwrap_or_else(|failure| {
-        let failure = Failure { what: failure.what.clone(), ..crate::following::explain(failure) };
+        let failure =
+            Failure { what: failure.what.clone(), ..cluster_ops::managers::following::explain(failure) };
         let remedy = if failure.remedy.is_empty() {
             "start a majority of the managers, or pass the addresses of running managers with --host"
         } else {

@@ -276,7 +276,7 @@ mod tests {
                 let has_keys = flavor.contains("swarm/") || flavor.contains("kubernetes/");
                 let has_user_data = *provider != Provider::Docker && !flavor.contains("BootService");
                 assert!(!(has_keys && has_user_data), "the user data has lasting keys:\n{text}");
-                let found = crate::lint::group(spec, "x.yaml", parts);
+                let found = cluster_ops::spec::lint::group(spec, "x.yaml", parts);
                 assert_eq!([found.errors, found.warnings].concat(), [""; 0], "{text}");
             }
         }

@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
-use api::JoinToken;
 use clap::Args;
+use cluster_ops::managers::connect::addresses;
+use cluster_ops::managers::{contexts, token_login};
 
+use super::cloud_config;
 use super::token::TokenArg;
-use super::{addresses, cloud_config};
-use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::output;
 use crate::report::Failure;
-use crate::token_login;
 
 #[derive(Args)]
 pub(crate) struct Login {
@@ -51,8 +50,9 @@ pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
     // The token may have a name. If it has none, the managers refuse the empty one.
     let name = login.name.or(user).unwrap_or_default();
-    let (context, file) = log_in(&login.managers, &token, &name, &login.context).await?;
-    crate::following::discover(&login.context).await;
+    let (context, file) =
+        token_login::log_in_and_save(&login.managers, &token, &name, &login.context).await?;
+    cluster_ops::managers::following::discover(&login.context).await;
     output::done(
         global.output,
         &format!(
@@ -67,19 +67,4 @@ pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
         crate::report::note(&format!("to switch to it, run `infrakit context use {}`", login.context));
     }
     Ok(0)
-}
-
-/// Has the cluster that made the token issue a certificate for this user, and saves it; says in which file.
-pub(super) async fn log_in(
-    managers: &str,
-    token: &JoinToken,
-    name: &str,
-    saved_as: &str,
-) -> Result<(Context, PathBuf), Failure> {
-    let context = Context {
-        managers: managers.to_owned(),
-        ..token_login::log_in(&addresses(managers)?, token, name).await?
-    };
-    let file = contexts::save(saved_as, &context)?;
-    Ok((context, file))
 }

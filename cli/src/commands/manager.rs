@@ -6,19 +6,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{Args, FromArgMatches, Subcommand, ValueEnum};
+use cluster_ops::managers::connect::manager_address;
+use cluster_ops::plugins::served::{self, Served};
 use manager::backup::Schedule;
-use manager::keyfile;
-use manager::{Adopt, CertificateFiles, Config, Https, Profile as Timing, Start, Telemetry};
+use manager::{Adopt, CertificateFiles, Config, Https, Profile as Timing, Start, Telemetry, keyfile};
 use model::command::Machine;
 use model::{InstanceId, PluginName};
 
-use super::served::{self, Served};
 use super::token::TokenArg;
 use super::{duration, matched, plugins_dir, start_logging, unlock_key, wrong};
 use crate::global::Global;
-use crate::output;
 use crate::report::Failure;
-use crate::systemd;
+use crate::{output, systemd};
 
 #[derive(Subcommand)]
 pub(crate) enum ManagerVerb {
@@ -342,23 +341,6 @@ fn stop() -> impl Future<Output = ()> + Send + 'static {
     }
 }
 
-/// A host and a port, which may be written as a URL.
-fn address(text: &str) -> Result<String, Failure> {
-    let wrong =
-        || Failure::usage(format!("`{text}` is not a valid address")).remedy("use the form HOST:PORT");
-    // Whoever listens at port 0 gets a free one.
-    let (whole, is_any) = match text.strip_suffix(":0") {
-        Some(host) => (format!("{host}:1"), true),
-        None => (text.to_owned(), false),
-    };
-    let parsed = api::Addresses::parse(&whole).map_err(|_| wrong())?;
-    match parsed.iter().collect::<Vec<_>>()[..] {
-        [one] if !one.contains('/') && is_any => Ok(format!("{}:0", one.trim_end_matches(":1"))),
-        [one] if !one.contains('/') => Ok(one.to_owned()),
-        _ => Err(wrong()),
-    }
-}
-
 /// Reads every address, and finds out whether others can reach this manager.
 fn check_addresses(start: &mut ManagerStart) -> Result<(), Failure> {
     // An empty variable says nothing.
@@ -370,7 +352,7 @@ fn check_addresses(start: &mut ManagerStart) -> Result<(), Failure> {
         .chain(&mut start.mux)
         .chain([&mut start.listen])
     {
-        *text = address(text)?;
+        *text = manager_address(text)?;
     }
     let unspecified = start.listen.starts_with("0.0.0.0:") || start.listen.starts_with("[::]:");
     if unspecified && start.advertise.is_none() {

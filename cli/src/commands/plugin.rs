@@ -6,13 +6,13 @@ mod single;
 mod stop;
 
 use clap::Subcommand;
+use cluster_ops::plugins::served::{self, Served};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use model::Opaque;
 use serde_json::json;
 use spi::{interface, stop_signal};
 
-use super::served::{self, Served};
 use super::{plugins_dir, start_logging};
 use crate::global::{Format, Global};
 use crate::output;

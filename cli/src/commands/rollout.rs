@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{Client, proto as pb};
 use clap::Subcommand;
+use cluster_ops::managers::validation::validated;
 use serde_json::{Value, json};
 
 use super::changes::{Target, Wait, about, finish_commit, history, is_object, wait_for_rollout, wait_object};
@@ -191,7 +192,7 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
                 allow_data_loss,
             };
             let call = async |c: api::Services| c.rollouts().undo(request.clone()).await;
-            let reply = super::changes::validation::validated(async || client.call(&call).await).await?;
+            let reply = validated(async || client.call(&call).await).await?;
             // The change is stored, so a failure to read the status must not fail the command.
             let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await;
             if rollout.is_ok_and(|it| it.phase == "Running" && it.window_opens_ms.is_some()) {

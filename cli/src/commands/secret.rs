@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use api::proto as pb;
 use clap::Subcommand;
+use cluster_ops::interrupt::interrupted;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
-use super::{client, confirm, interrupted, request_id};
+use super::{client, confirm, request_id};
 use crate::global::Global;
 use crate::input::read_text;
 use crate::output::{self, rfc3339};

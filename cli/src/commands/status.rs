@@ -1,10 +1,10 @@
 //! `infrakit status`: the cluster as a whole.
 
 use api::proto as pb;
+use cluster_ops::managers::members::is_owned;
 use diagnosis::reads;
 use serde_json::json;
 
-use super::changes::summaries::is_owned;
 use super::group::{brief_json, header, row};
 use super::node::{NODES, node_json, node_row};
 use super::outage::{outage_json, tell_outage};

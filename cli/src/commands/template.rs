@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cluster_ops::console;
 use model::draft::{self, Yaml};
 use serde_json::{Value, json};
 use template::Pass;
@@ -45,7 +46,7 @@ pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failu
     let (name, bytes) = files::read(&args.file).await?;
     if let Some(format) = args.convert {
         let converted = draft::to_json(&name, &bytes, Yaml::V1_1)?;
-        files::warn(&converted.warnings);
+        console::warn_of(&converted.warnings);
         let value: Value = serde_json::from_str(&converted.json)
             .map_err(|error| Failure::new(format!("{name}: {error}")))?;
         let text = if format == "json" { format!("{value:#}") } else { api::yaml::write(&value) };

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use api::external_grpc::RESIZER;
-use api::{Client, Fingerprint, JoinToken, proto as pb};
+use api::proto as pb;
 use clap::{Args, Subcommand};
+use cluster_ops::managers::token_login;
 use serde_json::{Value, json};
 
 use super::{client, duration, request_id};
-use crate::feature_level;
 use crate::global::Global;
 use crate::output::{self, rfc3339};
 use crate::report::Failure;
@@ -121,22 +121,8 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
     }
 }
 
-/// Creates a token. The secret is created here; only its digest is sent.
-pub(super) async fn draw(request: pb::CreateTokenRequest, client: &Client) -> Result<JoinToken, Failure> {
-    if !request.name.is_empty() || request.login_lifetime_ms.is_some() {
-        feature_level::require(client, "--name and --login-expires").await?;
-    }
-    // The authority of the cluster is in the reply.
-    let mut token = JoinToken::draw(Fingerprint::of(&Vec::new().into()));
-    let request =
-        pb::CreateTokenRequest { request_id: request_id(), id: token.id().as_str().to_owned(), ..request };
-    let reply = client.call(async |c| c.access().create_token(request.clone()).await).await?;
-    token.authority = Fingerprint::of(&reply.authority.into());
-    Ok(token)
-}
-
 async fn create(request: pb::CreateTokenRequest, global: &Global) -> Result<u8, Failure> {
-    let token = draw(request, &client(global).await?).await?;
+    let token = token_login::create_token(request, &client(global).await?).await?;
     let value = json!({ "id": token.id().short(), "token": token.expose() });
     if !output::object(global.output, "Token", value)? {
         output::line(&token.expose())?;

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use api::proto as pb;
 use clap::Args;
+use cluster_ops::managers::connect::managers;
+use cluster_ops::managers::contexts::{config_dir, write_privately};
 use futures_util::future::join_all;
 use serde_json::json;
 
-use super::{client, duration, managers};
-use crate::contexts::{config_dir, write_privately};
+use super::{client, duration};
 use crate::global::Global;
 use crate::output::{self, rfc3339};
 use crate::report::{self, Failure};
@@ -38,7 +39,7 @@ pub(crate) async fn run(args: UiArgs, global: &Global) -> Result<u8, Failure> {
     let lifetime_ms = Some(duration(&args.expires)?.as_millis() as u64);
     let chosen = args.address.as_deref().map(network_address).transpose()?;
     let request = pb::CreateLinkRequest { role: args.role.unwrap_or_default(), lifetime_ms };
-    let (client, given) = (client(global).await?, managers(global)?.0);
+    let (client, given) = (client(global).await?, managers(global.host())?.0);
     let link = client.call(async |c| c.sessions().create_link(request.clone()).await).await?;
     // A context uses a discovered address only after the given ones have failed.
     let discovered = client.connected_address().filter(|used| given.iter().all(|it| it != used));
@@ -76,7 +77,7 @@ pub(crate) async fn run(args: UiArgs, global: &Global) -> Result<u8, Failure> {
 }
 
 fn network_address(text: &str) -> Result<String, Failure> {
-    let address = super::addresses(text)?.to_string();
+    let address = cluster_ops::managers::connect::addresses(text)?.to_string();
     match api::tls::host_of(&address) {
         Some(_) => Ok(address),
         None => Err(Failure::usage(format!("--address: `{text}` is not one address"))

@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use cluster_ops::managers::connect::first_local_manager;
+use cluster_ops::spec::declared::Declared;
 use model::PluginName;
 use serde_json::Value;
 use spi::Directory;
 use tokio::time::{Instant, sleep};
 
-use super::changes::{Declared, Named};
+use super::changes::Named;
 use super::{client, plugin, plugins_dir};
 use crate::files::Reading;
 use crate::global::Global;
+use crate::output;
 use crate::report::Failure;
-use crate::{hosts, output};
 
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -52,8 +54,8 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     let commit = async {
         wait_for_plugins(&directory, &kinds[1..]).await;
         // The manager of this process, whichever cluster is the default of this user.
-        let client = client(&Global { host: Some(hosts::first_local_manager()), ..global.clone() }).await?;
-        declared.commit(&client, args.allow_data_loss).await?;
+        let client = client(&Global { host: Some(first_local_manager()), ..global.clone() }).await?;
+        super::changes::commit_quietly(&declared, &client, args.allow_data_loss).await?;
         let said = format!(
             "applied {}; run `infrakit top` in another terminal to watch, or press Ctrl-C to stop \
                  the manager",

@@ -5,19 +5,20 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use api::{Code, proto as pb};
+use cluster_ops::managers::members::is_owned;
 use serde_json::{Value, json};
 
-#[cfg(feature = "screen")]
-use super::changes::about;
-use super::changes::summaries::is_owned;
 use super::changes::{Target, is_object};
 use super::group::{brief_json, describe, follow};
 use super::{client, objects};
-#[cfg(feature = "screen")]
-use crate::commands::screen;
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};
 use crate::report::Failure;
+
+#[cfg(feature = "screen")]
+use super::changes::about;
+#[cfg(feature = "screen")]
+use crate::commands::screen;
 
 /// How long a screen waits for a manager before it says that none answers.
 #[cfg(feature = "screen")]

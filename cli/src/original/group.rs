@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use api::{Client, Code};
 use clap::{Args, Subcommand};
+use cluster_ops::spec::declared::Declared;
 
-use crate::commands::changes::{Declared, Named, briefly, wait_for};
+use crate::commands::changes::{Named, briefly, commit_if_revision, wait_for};
 use crate::commands::{client, duration, group};
 use crate::files::Reading;
 use crate::global::Global;
@@ -80,7 +81,7 @@ async fn watch(file: &GroupFile, global: &Global) -> Result<u8, Failure> {
             .remedy("use `infrakit group update FILE` to change the group; nothing was changed")
             .exit(report::CONFLICT));
     }
-    declared.commit_if_revision(&client, 0).await?;
+    commit_if_revision(&declared, &client, 0).await?;
     output::done(global.output, &format!("watching {name}"))?;
     Ok(0)
 }
@@ -94,7 +95,7 @@ async fn update(file: &GroupFile, timeout: &str, global: &Global) -> Result<u8, 
             .remedy("use `infrakit group watch FILE` to create the group; nothing was changed")
             .exit(report::NOT_FOUND));
     };
-    let applied = declared.commit_if_revision(&client, revision).await?;
+    let applied = commit_if_revision(&declared, &client, revision).await?;
     for committed in applied.groups.iter().flat_map(|reply| &reply.committed) {
         wait_for(&client, &committed.group, committed.revision, timeout).await?;
     }

@@ -24,6 +24,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, Args, Command, FromArgMatches};
+use cluster_ops::plugins::tips::for_plugin_name;
 use futures_util::future::join_all;
 use model::PluginName;
 use model::draft::nearest;
@@ -32,9 +33,8 @@ use spi::{Directory, Found, Hello, interface};
 
 use crate::commands::wrong;
 use crate::global::{Format, Global};
-use crate::output;
 use crate::report::{self, Failure};
-use crate::tips;
+use crate::{output, tips};
 use target::{Look, Target};
 use verb::Verb;
 
@@ -209,7 +209,7 @@ async fn unknown(name: &PluginName, global: &Global) -> Failure {
     let all = all(global).await.unwrap_or_default();
     let known: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
     let meant = nearest(name.as_str(), &known).map(|near| format!("; did you mean `{near}`?"));
-    let tip = tips::for_plugin_name(name.as_str());
+    let tip = for_plugin_name(name.as_str());
     Failure::new(format!("object `{name}` not found{}", meant.unwrap_or_default()))
         .remedy(tip.as_deref().unwrap_or("run `infrakit local` to list plugin objects and their commands"))
         .exit(report::NOT_FOUND)

@@ -6,12 +6,14 @@ mod track;
 use std::net::SocketAddr;
 
 use clap::{Args, Subcommand};
+use cluster_ops::bootstrap;
+use cluster_ops::spec::declared::Declared;
 use spi::Directory;
 use spi::mux::Mux;
 use tokio::net::TcpListener;
 
-use crate::commands::changes::{Declared, Named};
-use crate::commands::{bootstrap, plugins_dir, start_logging};
+use crate::commands::changes::Named;
+use crate::commands::{plugins_dir, start_logging};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -112,7 +114,7 @@ async fn mux(listen: &str, global: &Global) -> Result<u8, Failure> {
 async fn init(args: InitArgs, global: &Global) -> Result<u8, Failure> {
     let texts = args.named.texts(&args.reading).await?;
     // What is wrong with them is found here, and not on the machine.
-    let declared = Declared::in_texts(&texts, &args.reading)?;
+    let declared = Declared::in_texts(&texts, args.reading.version())?;
     if let Some(id) = &args.group_id {
         let group = declared.specs.iter().find(|it| it.id.as_str() == id);
         let group = group.ok_or_else(|| {
@@ -124,7 +126,10 @@ async fn init(args: InitArgs, global: &Global) -> Result<u8, Failure> {
             ))
             .remedy("omit --group-id to print the script for the cluster's first machine"));
         }
-        return output::raw(bootstrap::init_of(group, args.sequence, global).await?.as_bytes()).map(|()| 0);
+        return output::raw(
+            bootstrap::init_of(group, args.sequence, global.plugins_dir.as_deref()).await?.as_bytes(),
+        )
+        .map(|()| 0);
     }
     let documents: Vec<String> =
         texts.iter().map(|(_, text)| String::from_utf8_lossy(text).into_owned()).collect();

@@ -28,7 +28,8 @@ pub(super) fn errors() -> String {
         [format!("`E{}`", code.number()), name, exit.to_string(), doc]
     };
     let number = |it: &syn::Lit| if let syn::Lit::Int(it) = it { Some(it.to_string()) } else { None };
-    let exits = Items::of("cli/src/report.rs").constants(number).into_iter().map(|(code, doc)| [code, doc]);
+    let exits =
+        Items::of("cluster/ops/src/exit.rs").constants(number).into_iter().map(|(code, doc)| [code, doc]);
     format!(
         "# Error codes and exit codes
 

@@ -1,30 +1,17 @@
 //! Finds the key of a backup, and exports the cluster's backup key.
 
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use cluster_backup::managers::fetch_key;
-use manager::backup::{KEY_COPY, KEY_FILE, key, save_key};
+use cluster_ops::access::backup_key::{directory, load};
+use manager::backup::{KEY_COPY, KEY_FILE, save_key};
 use raft::{Head, Key};
 
 use crate::commands::client;
-use crate::contexts;
 use crate::global::Global;
 use crate::report::{self, Failure, INVALID_FILE};
-
-pub(crate) fn load(path: &Path) -> Result<Key, Failure> {
-    key(path, false).map_err(|error| {
-        Failure::new("cannot load the backup key")
-            .cause(error.to_string())
-            .remedy("pass the key file with --key-file, and give it mode 600; nothing was changed")
-    })
-}
-
-/// Where this machine keeps backup keys. A file's name ends with `-KEY_ID.key`.
-pub(crate) fn directory() -> Result<PathBuf, Failure> {
-    Ok(contexts::config_dir()?.join("backup-keys"))
-}
 
 fn saved(id: &str) -> Option<Key> {
     let files = std::fs::read_dir(directory().ok()?).ok()?.flatten().map(|it| it.path());

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use api::{Client, proto as pb};
+use cluster_ops::login::endpoint;
+use cluster_ops::spec::declared::{Declared, Text};
+use model::draft::Yaml;
 use serde_json::{Value, json};
 
-use super::declared::{Declared, Files, Submission, Text};
+use super::declared::{Files, Submission};
 use super::request::{self, Consent, Wait};
 use super::saved::Out;
 use super::wait_group::wait_for;
 use super::{objects, planned, prune, takeovers, wait_object};
-use crate::commands::{client, cluster_endpoint, duration};
-use crate::files::Reading;
+use crate::commands::{client, duration};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
@@ -74,14 +76,14 @@ pub(super) async fn commit(
     }
     let code = finish(&client, &applied, wait, global).await?;
     if let Some(update) = cluster.filter(|_| wait.wait) {
-        cluster_endpoint::renew_after_rollout(&update.file.name).await;
+        endpoint::renew_after_rollout(&update.file.name).await;
     }
     Ok(code)
 }
 
 /// Applies the specs of one text.
 pub(crate) async fn commit_text(text: Text, wait: &Wait, global: &Global) -> Result<u8, Failure> {
-    commit_declared(&Declared::in_texts(&[text], &Reading::default())?, wait, global).await
+    commit_declared(&Declared::in_texts(&[text], Yaml::Unsaid)?, wait, global).await
 }
 
 pub(crate) async fn commit_declared(
@@ -94,33 +96,23 @@ pub(crate) async fn commit_declared(
     finish(&client, &send(&client, declared, &declared.request(false, None)).await?, wait, global).await
 }
 
-impl Declared {
-    /// Applies specs of which none may exist yet, without printing anything.
-    pub(crate) async fn create(&self, client: &Client) -> Result<(), Failure> {
-        request::apply(client, &self.request(false, Some(0))).await.map(drop).map_err(|it| self.placed(it))
-    }
+/// Applies the specs if each object has this revision, which is 0 for a new object. Prints only their warnings.
+pub(crate) async fn commit_if_revision(
+    declared: &Declared,
+    client: &Client,
+    revision: u64,
+) -> Result<pb::ObjectsApplied, Failure> {
+    send(client, declared, &declared.request(false, Some(revision))).await
+}
 
-    /// Applies specs to an apply set, without pruning or printing anything.
-    pub(crate) async fn apply_in(&self, apply_set: &str, client: &Client) -> Result<(), Failure> {
-        let asked = pb::ApplyObjectsRequest { apply_set: apply_set.to_owned(), ..self.request(false, None) };
-        request::apply(client, &asked).await.map(drop).map_err(|it| self.placed(it))
-    }
-
-    /// Applies the specs if each object has this revision, which is 0 for a new object. Prints only their warnings.
-    pub(crate) async fn commit_if_revision(
-        &self,
-        client: &Client,
-        revision: u64,
-    ) -> Result<pb::ObjectsApplied, Failure> {
-        send(client, self, &self.request(false, Some(revision))).await
-    }
-
-    /// Applies the specs, and prints only their warnings.
-    pub(crate) async fn commit(&self, client: &Client, allow_data_loss: bool) -> Result<(), Failure> {
-        send(client, self, &pb::ApplyObjectsRequest { allow_data_loss, ..self.request(false, None) })
-            .await
-            .map(drop)
-    }
+/// Applies the specs, and prints only their warnings.
+pub(crate) async fn commit_quietly(
+    declared: &Declared,
+    client: &Client,
+    allow_data_loss: bool,
+) -> Result<(), Failure> {
+    let request = pb::ApplyObjectsRequest { allow_data_loss, ..declared.request(false, None) };
+    send(client, declared, &request).await.map(drop)
 }
 
 pub(super) async fn send(

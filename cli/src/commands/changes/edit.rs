@@ -6,16 +6,17 @@ use std::process::Command;
 
 use api::{Client, proto as pb};
 use clap::Args;
+use cluster_ops::interrupt::interrupted;
+use cluster_ops::spec::declared::Declared;
 use model::objects::cluster::is_cluster;
 use model::{ObjectKey, draft};
 use serde_json::Value;
 
 use super::apply::{finish, send};
-use super::declared::Declared;
 use super::names::Target;
 use super::request::Wait;
 use super::summaries;
-use crate::commands::{client, interrupted, interruptible};
+use crate::commands::{client, interruptible};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::input::read_file;
@@ -132,8 +133,10 @@ impl Edit<'_> {
     }
 
     async fn apply(&self, file: (String, Vec<u8>)) -> Result<pb::ObjectsApplied, Failure> {
-        let (declared, name) =
-            (Declared::in_texts(&[file], &Reading::in_version(self.args.yaml.clone()))?, self.key.path());
+        let (declared, name) = (
+            Declared::in_texts(&[file], Reading::in_version(self.args.yaml.clone()).version())?,
+            self.key.path(),
+        );
         if !declared.keys().eq([self.key.clone()]) {
             return Err(Failure::new(format!("the edited file must declare {name} and nothing else"))
                 .remedy("to rename or add objects, use `infrakit apply`; nothing was changed")

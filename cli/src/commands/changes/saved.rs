@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use api::{Client, PlanFile, proto as pb};
 use clap::Args;
+use cluster_ops::spec::update::ClusterUpdate;
 
 use super::request::{Consent, apply};
-use crate::commands::cluster_spec::update::ClusterUpdate;
 use crate::commands::{client, request_id};
 use crate::global::{Format, Global};
 use crate::input::{decode, read_file_within};

@@ -2,16 +2,16 @@
 
 use api::{Client, proto as pb};
 use clap::Args;
+use cluster_ops::spec::declared::Declared;
 use model::ObjectKey;
+use model::draft::Yaml;
 
 use super::apply::{finish, finish_commit, send};
-use super::declared::Declared;
 use super::edit::warn_if_generated;
 use super::names::{joined, key};
 use super::request::{self, DryRun, Wait};
 use super::{planned, summaries};
 use crate::commands::{client, request_id};
-use crate::files::Reading;
 use crate::global::Global;
 use crate::report::{self, Failure};
 
@@ -97,6 +97,6 @@ async fn resized(client: &Client, key: &ObjectKey, size: u32) -> Result<(u64, De
                 .exit(report::CONFLICT));
         }
     }
-    let declared = Declared::in_texts(&[(name, format!("{spec:#}").into_bytes())], &Reading::default());
+    let declared = Declared::in_texts(&[(name, format!("{spec:#}").into_bytes())], Yaml::Unsaid);
     Ok((revision, declared.map_err(|it| it.remedy("choose another size; nothing was changed"))?))
 }

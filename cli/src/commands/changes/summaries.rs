@@ -1,6 +1,7 @@
 //! Reads groups and other objects in one form.
 
 use api::{Client, Code, proto as pb};
+use cluster_ops::managers::members::is_owned;
 use diagnosis::reads;
 use model::ObjectKey;
 use serde_json::Value;
@@ -43,11 +44,6 @@ pub(crate) async fn spec(client: &Client, key: &ObjectKey) -> Result<(u64, Value
     }
     let object = reads::object(client, &key.path(), false).await?;
     Ok((object.revision, api::object_document(&object.spec.unwrap_or_default())))
-}
-
-/// Whether another object has created this group for its own instances.
-pub(crate) fn is_owned(group: &pb::Group) -> bool {
-    group.flavor_plugin == model::objects::owned::NO_FLAVOR
 }
 
 /// Owned groups are left out, because their objects show them.

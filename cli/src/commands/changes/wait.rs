@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use api::{Client, proto as pb};
 use clap::Args;
+use cluster_ops::login::endpoint;
+use cluster_ops::spec::update::client_of;
 use model::ObjectKey;
 use model::objects::cluster::is_cluster;
 
@@ -12,8 +14,7 @@ use super::declared::Named;
 use super::wait_group::{wait_for, wait_for_rollout};
 use super::wait_object::{self, follow};
 use super::{names, summaries};
-use crate::commands::cluster_spec::update::client_of;
-use crate::commands::{client, cluster_endpoint, duration};
+use crate::commands::{client, duration};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -125,7 +126,7 @@ pub(crate) async fn run(args: WaitArgs, global: &Global) -> Result<u8, Failure> 
     let deadline = Deadline::from(duration(&args.timeout)?);
     let declared = Named::of(args.file).recursive(args.recursive).read(&args.reading).await?;
     let client = match declared.cluster()? {
-        Some(file) => client_of(&file.name, global).await?,
+        Some(file) => client_of(&file.name, global.host()).await?,
         None => client(global).await?,
     };
     let mut keys = names::keys(&client, &args.names).await?;
@@ -161,7 +162,7 @@ pub(crate) async fn run(args: WaitArgs, global: &Global) -> Result<u8, Failure> 
         lines.push(format!("{}: {}", key.path(), args.goal.reach(&client, key, deadline).await?));
     }
     if let Some(name) = cluster.as_ref().and_then(|it| it.strip_prefix("cluster/")) {
-        cluster_endpoint::renew_after_rollout(name).await;
+        endpoint::renew_after_rollout(name).await;
     }
     output::done(global.output, &lines.join("\n")).map(|()| 0)
 }

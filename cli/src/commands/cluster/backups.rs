@@ -1,107 +1,27 @@
 //! `infrakit cluster backup` and `backups`.
 
-use std::time::Duration;
-
-use api::Client;
-use api::last_backup::LastBackup;
-use blueprint::Cluster;
 use cluster_backup::names::BackupName;
-use cluster_backup::store::Store;
-use model::Description;
+use cluster_ops::backups;
 use serde_json::json;
 
-use super::account::Account;
-use super::catalog::Catalog;
 use super::source::Source;
-use crate::commands::cluster_access::members;
-use crate::commands::cluster_access::ssh::Remote;
-use crate::commands::cluster_backup::credentials::{access_key, lost_with_machine};
-use crate::commands::cluster_spec::file::ClusterFile;
-use crate::commands::cluster_spec::update::client_of;
 use crate::global::Global;
 use crate::output;
-use crate::report::{self, Failure};
-
-/// After this, the provider is asked for the control-plane machines instead of the managers.
-const MANAGERS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The storage in `Backups.To`.
-pub(super) fn store_of(file: &ClusterFile) -> Result<Store, Failure> {
-    let absent = || {
-        file.invalid("the cluster's file has no Backups.To")
-            .remedy("add `Backups: {To: s3://BUCKET}`, and run `infrakit apply FILE`")
-    };
-    Store::open(file.cluster.backup_storage().ok_or_else(absent)?, access_key)
-}
-
-pub(super) fn describe(it: &LastBackup) -> String {
-    format!("wrote and verified {} ({}) in {}", it.name, indicatif::HumanBytes(it.bytes), it.place())
-}
-
-/// Only the first backup of a new cluster can show where its `Backups.To` leads, because no machine existed before.
-pub(super) fn check_outlives_machine(file: &ClusterFile, first: &LastBackup) -> Result<(), Failure> {
-    match file.cluster.backup_storage().filter(|_| first.local_directory.is_some()) {
-        Some(spec) => Err(lost_with_machine(&spec.to.to_string(), "no other file system is mounted there")
-            .remedy("the cluster runs; correct or remove Backups.To, and run `infrakit apply FILE`")),
-        None => Ok(()),
-    }
-}
-
-/// The managers of 0.5.0 take none without `Backups.To`.
-pub(super) async fn can_be_taken(applied: &Cluster, client: &Client) -> Result<bool, Failure> {
-    Ok(applied.backup_storage().is_some() || applied.backups.is_some() && client.status().await?.level >= 5)
-}
-
-pub(super) async fn take_on(manager: &Remote) -> Result<LastBackup, Failure> {
-    let output = manager.run("/usr/bin/infrakit cluster take-backup --through-socket").await?;
-    let result: Result<LastBackup, String> =
-        serde_json::from_str(output.lines().last().unwrap_or_default()).unwrap_or(Err(output));
-    result.map_err(|why| {
-        Failure::new("the backup failed").cause(why).remedy("correct the cause, and run the command again")
-    })
-}
-
-async fn members_of(file: &ClusterFile, global: &Global) -> Result<Vec<Description>, Failure> {
-    members::of_group(&client_of(&file.name, global).await?, &file.control_plane()).await
-}
+use crate::report::Failure;
 
 pub(super) async fn take(source: &Source, global: &Global) -> Result<(), Failure> {
-    let file = source.read().await?;
-    let machines = members_of(&file, global).await?;
-    let logins = file.logins();
-    let first = logins.first_reachable(&machines).await?;
-    let mut taken = take_on(&logins.remote(first, None)?).await?;
-    // A local backup has to survive the loss of any machine.
-    if taken.local_directory.is_some() {
-        for machine in machines.iter().filter(|it| it.id != first.id) {
-            match async { take_on(&logins.remote(machine, None)?).await }.await {
-                Ok(later) => taken = later,
-                Err(failure) => {
-                    report::warn(&format!("`{}` has no new backup: {}", machine.id, failure.cause))
-                }
-            }
-        }
-    }
+    let taken = backups::take(&source.read().await?, global.host()).await?;
     let value = json!({"name": taken.name, "location": taken.place(), "taken": output::rfc3339(taken.at_ms), "bytes": taken.bytes});
     if output::object(global.output, "ClusterBackup", value)? {
         Ok(())
     } else {
-        output::line(&describe(&taken))
+        output::line(&backups::describe(&taken))
     }
-}
-
-/// The managers need no credentials of the provider, but may be lost.
-async fn control_plane(file: &ClusterFile, global: &Global) -> Result<Vec<Description>, Failure> {
-    if let Ok(Ok(machines)) = tokio::time::timeout(MANAGERS_TIMEOUT, members_of(file, global)).await {
-        return Ok(machines);
-    }
-    let account = Account::open(file).await?;
-    Ok(account.control_plane_in(&account.machines().await?))
 }
 
 pub(super) async fn list(source: &Source, global: &Global) -> Result<(), Failure> {
     let file = source.read().await?;
-    let catalog = Catalog::read(&file, Box::pin(control_plane(&file, global))).await?;
+    let catalog = backups::list(&file, global.host()).await?;
     let item = |it: &BackupName| {
         let machine = catalog.machine_of(it);
         json!({"name": it.to_string(), "taken": it.at.to_string(), "keyId": it.key_id, "history": it.history, "machine": machine})

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use blueprint::{Blueprint, Features};
 use clap::{Args, ValueEnum};
+use cluster_ops::spec::declared::Declared;
+use cluster_ops::spec::offers::Offers;
+use cluster_ops::spec::providers::{GENERIC, blueprint_of};
+use cluster_ops::spec::settings::options_in_environment;
+use model::draft::Yaml;
 use model::objects::cluster::check_name;
 use model::versions::VERSIONS;
 use serde_json::{Value, json};
 use spi::Setup;
 use spi::http::{self, Trust};
 
-use crate::commands::changes::Declared;
-use crate::commands::cluster_spec::offers::Offers;
-use crate::commands::cluster_spec::providers::{GENERIC, blueprint_of};
-use crate::commands::cluster_spec::settings::options_in_environment;
 use crate::commands::init::{check_target, example_properties, write_target};
-use crate::files::Reading;
 use crate::global::Global;
 use crate::report::Failure;
 
@@ -100,7 +100,7 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
         offer_bucket(&mut args);
     }
     let text = text(&name, &args, has, &types_in_stock(&args.provider, blueprint).await);
-    Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], &Reading::default())?;
+    Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], Yaml::Unsaid)?;
     write_target(
         &args.file,
         &text,

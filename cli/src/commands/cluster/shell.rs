@@ -1,23 +1,13 @@
-//! `infrakit ssh` and `infrakit cluster tunnel`, which reach private nodes through a control-plane machine.
+//! `infrakit ssh` and `infrakit cluster tunnel`.
 
-use api::{Client, proto as pb};
-use blueprint::{KUBERNETES_PORT, MANAGER_PORT};
 use clap::Args;
-use model::Description;
-use spi::Location;
+use cluster_ops::login::shell;
 
-use super::account::Account;
-use super::session::{self, Session, forward, free_ports};
 use super::source::Source;
 use crate::commands::client;
-use crate::commands::cluster_access::connection::cannot_start;
-use crate::commands::cluster_access::home::Record;
-use crate::commands::cluster_access::members;
-use crate::commands::cluster_endpoint::host_and_port;
-use crate::commands::cluster_spec::update::stored;
 use crate::global::Global;
 use crate::output;
-use crate::report::{self, Failure};
+use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct SshArgs {
@@ -46,74 +36,13 @@ fn read_forward(text: &str) -> Result<(u16, String, u16), &'static str> {
     read().ok_or("expected LOCAL_PORT:MEMBER:PORT, like 8080:prod-general/0:80")
 }
 
-async fn describe(client: &Client, member: &str) -> Result<Description, Failure> {
-    let request = pb::DescribeMemberRequest { member: member.to_owned() };
-    let reply = client.call(async |it| it.members().describe(request.clone()).await).await?;
-    Ok(spi::descriptions_from_json(&[reply.description])?.remove(0))
-}
-
 /// Returns the exit code of the command.
 pub(crate) async fn ssh(args: SshArgs, global: &Global) -> Result<u8, Failure> {
-    let client = client(global).await?;
-    let (machine, clusters) =
-        (describe(&client, &args.member).await?, diagnosis::reads::objects(&client, "cluster").await?);
-    let name = clusters.first().and_then(|it| it.name.strip_prefix("cluster/")).ok_or_else(|| {
-        Failure::new(
-            "these managers were not created by `infrakit cluster create`, so `infrakit ssh` has no SSH user or key for their machines",
-        )
-        .remedy("write an SSH configuration with `infrakit inventory`")
-        .exit(report::NOT_FOUND)
-    })?;
-    let (file, _) = stored(&client, name).await?;
-    let saved = Record::load(name)?.identities;
-    let logins = if saved.is_empty() { file.logins() } else { file.logins_with(saved) };
-    let control_plane = members::of_group(&client, &file.control_plane()).await?;
-    let is_direct = control_plane.iter().any(|it| it.id == machine.id)
-        || file.blueprint.login(&file.cluster, &machine).is_some();
-    let through = if is_direct { None } else { Some(logins.first_reachable(&control_plane).await?) };
-    let remote = logins.remote(&machine, through)?;
-    let status = remote.ssh(&[]).args(&args.command).status().await.map_err(cannot_start)?;
-    Ok(status.code().map_or(report::FAILED, |it| it as u8))
+    shell::ssh(client(global).await?, &args.member, &args.command).await
 }
 
 pub(super) async fn tunnel(args: TunnelArgs) -> Result<(), Failure> {
-    let file = args.source.read().await?;
-    let record = Record::load(&file.name)?;
-    let control_plane = match session::saved_client(&record).await {
-        Some(client) => members::of_group(&client, &file.control_plane()).await.ok(),
-        None => None,
-    };
-    let control_plane = match control_plane {
-        Some(machines) => machines,
-        None => {
-            let account = Account::open(&file).await?;
-            account.control_plane_in(&account.machines().await?)
-        }
-    };
-    let mut ports = Vec::new();
-    if args.forward.is_empty() {
-        let [manager, kubernetes] = record.tunnel.map_or_else(free_ports, Ok)?;
-        ports.push((manager, format!("localhost:{MANAGER_PORT}")));
-        ports.extend(
-            file.cluster.is_kubernetes().then(|| (kubernetes, format!("localhost:{KUBERNETES_PORT}"))),
-        );
-    } else {
-        let session = Session::open(&file, &control_plane).await?;
-        for (local, member, port) in &args.forward {
-            let addresses = Location::of(&describe(&session.client, member).await?).addresses;
-            let address =
-                addresses.first().ok_or_else(|| Failure::new(format!("`{member}` has no address yet")))?;
-            ports.push((*local, host_and_port(address, *port)));
-        }
-    }
-    let logins = file.logins();
-    let remote = logins.remote(logins.first_reachable(&control_plane).await?, None)?;
-    let mut ssh = forward(&remote, &ports).await?;
-    for (local, to) in &ports {
-        output::line(&format!("127.0.0.1:{local} leads to {to} on {}", remote.login.address))?;
-    }
-    // Waiting would close the input.
-    let _input = ssh.stdin.take();
-    ssh.wait().await.map_err(cannot_start)?;
-    Err(Failure::new("the tunnel has closed").remedy("run the command again").exit(report::UNREACHABLE))
+    let tunnel = shell::open_tunnel(args.source.read().await?, &args.forward).await?;
+    tunnel.routes.iter().try_for_each(|route| output::line(route))?;
+    Err(tunnel.closed().await)
 }

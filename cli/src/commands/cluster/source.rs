@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cluster_ops::spec::declared::Declared;
+use cluster_ops::spec::file::ClusterFile;
 
-use crate::commands::changes::Declared;
-use crate::commands::cluster_spec::file::ClusterFile;
 use crate::files::Reading;
 use crate::report::{self, Failure};
 
@@ -27,7 +27,7 @@ impl Source {
                 it
             }
         })?;
-        Declared::in_texts(&[text], &self.reading)?.cluster()?.ok_or_else(|| {
+        Declared::in_texts(&[text], self.reading.version())?.cluster()?.ok_or_else(|| {
             Failure::new(format!("{} is not a cluster's file", self.file.display()))
                 .remedy("write one with `infrakit cluster init`; for a file with groups, use `infrakit apply` or `bootstrap`")
                 .exit(report::INVALID_FILE)

@@ -6,15 +6,17 @@ use std::path::PathBuf;
 use api::fields::{Difference, Lists, differences};
 use api::{Client, Code, proto as pb, yaml};
 use clap::Args;
+use cluster_ops::spec::declared::Declared;
+use cluster_ops::spec::update::{ClusterUpdate, client_of};
 use kit::escape;
+use model::draft::Yaml;
 use model::{ObjectKey, Revision};
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
 use crate::commands::changes::manifests::replace_packed;
-use crate::commands::changes::{Declared, Named, group_name, history, is_object, key, masks, summaries};
+use crate::commands::changes::{Named, group_name, history, is_object, key, masks, summaries};
 use crate::commands::client;
-use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -128,13 +130,13 @@ fn unknown(name: &str, kept: &[u64], what: String) -> Failure {
 async fn with_files(args: &DiffArgs, global: &Global) -> Result<Vec<Pair>, Failure> {
     let mut pairs = Vec::new();
     for text in Named::of(args.file.clone()).recursive(args.recursive).texts(&args.reading).await? {
-        let (file, mut declared) = (text.0.clone(), Declared::in_texts(&[text], &args.reading)?);
+        let (file, mut declared) = (text.0.clone(), Declared::in_texts(&[text], args.reading.version())?);
         let client = match declared.cluster()? {
             None => client(global).await?,
             Some(cluster) => {
-                let client = client_of(&cluster.name, global).await?;
+                let client = client_of(&cluster.name, global.host()).await?;
                 let expansion = Box::pin(ClusterUpdate::new(cluster, &client)).await?.file.expand()?;
-                declared = Declared::in_texts(&[expansion.text], &Reading::default())?;
+                declared = Declared::in_texts(&[expansion.text], Yaml::Unsaid)?;
                 client
             }
         };

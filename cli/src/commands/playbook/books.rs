@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
+use cluster_ops::managers::contexts;
 use model::draft::{self, Yaml};
 use playbook::Whole;
 use serde::{Deserialize, Serialize};
 use spi::{Scripts, http};
 
-use crate::contexts;
 use crate::report::{self, Failure};
 
 /// What allows the whole environment, in place of a folder or URL.

@@ -5,6 +5,7 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use cluster_ops::managers::connect::first_local_manager;
 use manager::Config;
 
 use crate::commands::manager::configured;
@@ -48,7 +49,7 @@ pub(super) fn config(plugins: &Path) -> Result<Config, Failure> {
     for (variable, why) in WITHOUT_EFFECT.into_iter().filter(|(it, _)| var(it).is_some()) {
         report::warn(&format!("{variable} has no effect: {why}"));
     }
-    let (data, listen) = (home.join("manager"), hosts::first_local_manager());
+    let (data, listen) = (home.join("manager"), first_local_manager());
     let mut words = ["--bootstrap", "--name", &name, "--listen", &listen].map(OsStr::new).to_vec();
     words.extend([
         OsStr::new("--plugins-dir"),

@@ -1,9 +1,8 @@
 //! What the screen of all groups knows, and what its keys do.
 
 use api::proto as pb;
+use cluster_ops::managers::members::is_owned;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-
-use crate::commands::changes::summaries::is_owned;
 
 /// What the screen of all groups shows.
 pub(super) struct ListScreen {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cluster_ops::console;
 use model::draft::{self, Yaml};
 use model::{Opaque, Revision};
 use serde_json::Value;
@@ -54,7 +55,7 @@ impl Input {
     pub(super) async fn map(&self, known: &[&'static str]) -> Result<(String, String), Failure> {
         let (name, bytes) = self.read().await?;
         let converted = draft::map_to_json(&name, &bytes, Yaml::V1_1, known)?;
-        files::warn(&converted.warnings);
+        console::warn_of(&converted.warnings);
         Ok((name, converted.json))
     }
 
@@ -72,7 +73,7 @@ pub(super) async fn json(file: &Path, variables: &Variables) -> Result<Opaque, F
 
 fn converted((name, bytes): (String, Vec<u8>)) -> Result<Opaque, Failure> {
     let converted = draft::to_json(&name, &bytes, Yaml::V1_1)?;
-    files::warn(&converted.warnings);
+    console::warn_of(&converted.warnings);
     Ok(Opaque::from_json(converted.json))
 }
 
@@ -96,7 +97,7 @@ fn declared(file: &str, bytes: &[u8]) -> Result<Vec<Declared>, Failure> {
         return Ok(vec![named(other)]);
     }
     let draft = draft::read(file, bytes, Yaml::V1_1)?;
-    files::warn(&draft.warnings);
+    console::warn_of(&draft.warnings);
     if !draft.takeovers.is_empty() {
         return Err(Failure::usage(format!(
             "{file} declares a rename or an import, which this command cannot apply"

@@ -4,10 +4,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cluster_ops::managers::connect::LOCAL;
+use cluster_ops::managers::contexts;
 use spi::{Directory, Found, mux};
 
-use crate::commands::{LOCAL, other_host, plugins_dir};
-use crate::contexts;
+use crate::commands::{other_host, plugins_dir};
 use crate::global::Global;
 use crate::hosts;
 use crate::report::{self, Failure};

@@ -77,6 +77,24 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "infrakit-cluster-ops",
+        &[
+            "infrakit-model",
+            "infrakit-template",
+            "infrakit-raft",
+            "infrakit-spi",
+            "infrakit-kit",
+            "infrakit-blueprint",
+            "infrakit-api",
+            "infrakit-cluster-expand",
+            "infrakit-cluster-backup",
+            "infrakit-agent",
+            "infrakit-diagnosis",
+            "infrakit-manager",
+            "infrakit-builtin",
+        ],
+    ),
+    (
         "infrakit-cli",
         &[
             "infrakit-model",
@@ -88,7 +106,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-images",
             "infrakit-blueprint",
             "infrakit-api",
-            "infrakit-cluster-expand",
+            "infrakit-cluster-ops",
             "infrakit-cluster-backup",
             "infrakit-agent",
             "infrakit-diagnosis",

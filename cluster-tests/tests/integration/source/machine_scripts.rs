@@ -14,7 +14,9 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
 fn no_script_installs_a_file_from_its_standard_input() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut found = Vec::from_iter(
-        ["agent", "cli/src", "manager/src", "plugins"].iter().flat_map(|it| sources(&root.join(it))),
+        ["agent", "cli/src", "cluster", "manager/src", "plugins"]
+            .iter()
+            .flat_map(|it| sources(&root.join(it))),
     );
     found.retain(|path| {
         fs::read_to_string(path)

@@ -1,0 +1,81 @@
+//! The access key for the storage, and this machine's copy of the key that encrypts the backups.
+
+use std::path::PathBuf;
+
+use api::{Client, proto as pb};
+use cluster_backup::local::Durability;
+use cluster_backup::managers::fetch_key;
+use cluster_backup::store::{AccessKey, Store};
+use model::objects::cluster::{BackupLocation, Backups};
+
+use super::backup_key;
+use super::home::{cannot_use, create_directory};
+use crate::failure::Failure;
+use crate::managers::requests::request_id;
+use crate::{console, exit};
+
+/// Not AWS's own variables, or the cluster would silently get its operator's credentials.
+const VARIABLES: [&str; 2] = ["INFRAKIT_BACKUP_ACCESS_KEY_ID", "INFRAKIT_BACKUP_SECRET_ACCESS_KEY"];
+
+pub fn access_key() -> Result<AccessKey, Failure> {
+    let key = VARIABLES.map(|it| spi::credential::variable(it).unwrap_or_default());
+    if key.iter().any(String::is_empty) {
+        return Err(Failure::usage("the bucket in Backups.To needs an access key")
+            .remedy(format!("set {}; nothing was changed", VARIABLES.join(" and "))));
+    }
+    Ok(key)
+}
+
+/// The refusal of a new `Backups.To`.
+pub fn lost_with_machine(directory: &str, why: &str) -> Failure {
+    Failure::new(format!("Backups.To: the backups in {directory} would be lost with their machine"))
+        .cause(why)
+        .remedy("name a bucket or a mounted network file system, or remove To to keep local backups")
+        .exit(exit::INVALID_FILE)
+}
+
+/// Checks what can be checked from this machine, and notes if the backups would be lost with the cluster.
+pub async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), Failure> {
+    let Some(spec) = spec else {
+        console::note("the file has `Backups: none`, so the cluster's state is lost with its control plane");
+        return Ok(());
+    };
+    match &spec.to {
+        BackupLocation::Machines => console::note(
+            "only the control-plane machines keep backups; for a copy outside the cluster, add `Backups: {To: s3://BUCKET}`",
+        ),
+        BackupLocation::Directory(path) if Durability::is_always_temporary(path) => {
+            return Err(lost_with_machine(path, "it is a temporary directory"));
+        }
+        BackupLocation::Directory(_) => {}
+        BackupLocation::Bucket { .. } => _ = Store::open(spec, access_key)?.list(cluster).await?,
+    }
+    Ok(())
+}
+
+/// Gives the cluster the access key, if it needs one and this machine has one.
+pub async fn store_access_key(client: &Client, spec: Option<&Backups>) -> Result<(), Failure> {
+    let key =
+        access_key().ok().filter(|_| spec.is_some_and(|it| matches!(it.to, BackupLocation::Bucket { .. })));
+    for (name, value) in Backups::ACCESS_KEY_SECRETS.into_iter().zip(key.into_iter().flatten()) {
+        let request =
+            pb::SetSecretRequest { request_id: request_id(), name: name.to_owned(), value: value.into() };
+        client.call(async |it| it.secrets().set(request.clone()).await).await?;
+    }
+    Ok(())
+}
+
+/// It is outside the cluster's directory, because backups outlive `cluster delete`.
+pub fn key_path(cluster: &str, key_id: &str) -> Result<PathBuf, Failure> {
+    Ok(backup_key::directory()?.join(format!("{cluster}-{key_id}.key")))
+}
+
+/// Saves the cluster's backup key on this machine. Returns the sentence that tells the operator.
+pub async fn save_key(client: &Client, cluster: &str) -> Result<String, Failure> {
+    let key = fetch_key(client, false).await?;
+    let path = key_path(cluster, &key.id())?;
+    create_directory(&path.with_file_name(""))?;
+    manager::backup::save_key(&path, &key).map_err(cannot_use(&path))?;
+    fetch_key(client, true).await?;
+    Ok(format!("a restore needs the key in {}; keep a copy off this machine", path.display()))
+}

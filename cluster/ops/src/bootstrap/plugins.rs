@@ -1,0 +1,111 @@
+//! The plugins of a machine on which nothing may run yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use agent::boot::manager;
+use model::ids::LogicalId;
+use spi::Directory;
+use spi::boot::BootData;
+use tempfile::TempDir;
+
+use super::configured::ConfiguredPlugins;
+use crate::failure::Failure;
+use crate::plugins::local::{plugin_options, plugins_dir, serve_built_in};
+use crate::plugins::served;
+
+/// The flavors that this program has: one may use another.
+const FLAVORS: [&str; 4] = ["vanilla", "combo", "swarm", "kubernetes"];
+
+/// They are there as long as this is.
+pub(crate) struct Plugins {
+    directory: TempDir,
+    serving: Vec<spi::Running>,
+    configured: Option<ConfiguredPlugins>,
+}
+
+impl Plugins {
+    /// The flavors of this program, and whatever runs on this machine. Of the other kinds that are named, those are
+    /// started that are built in and do not run.
+    ///
+    /// `first`: the first member of the group of managers. Its engine is asked about a Swarm, unless the options name
+    /// another one: its boot script starts it.
+    ///
+    /// `boot`: the boot data of that group, whose `BootService.Manager` configures plugins too.
+    pub(crate) async fn serve(
+        named: &[&str],
+        options: &[String],
+        first: Option<&LogicalId>,
+        boot: Option<&BootData>,
+        directory_of_others: Option<&Path>,
+    ) -> Result<Self, Failure> {
+        let directory = tempfile::tempdir()
+            .map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
+        let mut all = plugin_options(options)?;
+        let setup =
+            boot.and_then(|data| data.settings.manager.as_ref().map(|it| (it, manager::plugins(data, it))));
+        if let Some(id) = first.filter(|_| !all.contains_key("host")) {
+            let host = if id.as_str().contains(':') { format!("[{id}]") } else { id.to_string() };
+            all.insert("host".into(), format!("tcp://{host}"));
+        }
+        let mut plugins = Self { directory, serving: Vec::new(), configured: None };
+        let mut of_flavors = setup.as_ref().map(|(it, _)| it.options.clone()).unwrap_or_default();
+        of_flavors.insert("swarm.initialize".into(), "true".into());
+        of_flavors.extend(all.clone());
+        plugins.start(FLAVORS.into_iter().filter_map(builtin::kind), &of_flavors).await?;
+        let others = plugins_dir(directory_of_others)
+            .ok()
+            .and_then(|it| Directory::new(it).list().ok())
+            .unwrap_or_default();
+        let mut known: BTreeSet<String> = FLAVORS.into_iter().map(str::to_owned).collect();
+        for other in others {
+            // What a plugin that was killed leaves is none.
+            let is_dead = other.is_local() && UnixStream::connect(&other.address).is_err();
+            if is_dead || known.contains(&other.name) {
+                continue;
+            }
+            let address = match other.is_local() {
+                true => {
+                    std::path::absolute(&other.address).map_or(other.address, |it| it.display().to_string())
+                }
+                false => other.address,
+            };
+            // A link to a socket is no plugin.
+            let entry = plugins.directory().join(format!("{}.listen", other.name));
+            std::fs::write(&entry, address).map_err(|error| {
+                Failure::new(format!("cannot write {}", entry.display())).cause(error.to_string())
+            })?;
+            known.insert(other.name);
+        }
+        // The engine of a flavor is not the provider of machines.
+        all.remove("host");
+        if let Some((setup, mut entries)) = setup {
+            entries.retain(|name, _| known.insert((*name).to_owned()));
+            if !entries.is_empty() {
+                plugins.configured =
+                    Some(ConfiguredPlugins::start(&entries, setup, &all, plugins.directory()).await?);
+            }
+        }
+        let missing = named.iter().filter(|name| !known.contains(**name));
+        let missing: Vec<_> = missing.filter_map(|name| builtin::kind(name)).collect();
+        plugins.start(missing.into_iter(), &all).await?;
+        Ok(plugins)
+    }
+
+    async fn start(
+        &mut self,
+        kinds: impl Iterator<Item = &'static spi::Kind>,
+        options: &BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
+        for kind in kinds {
+            let own = served::options_of(kind.name, options)?;
+            self.serving.push(serve_built_in(kind.name, self.directory.path(), own).await?);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+}

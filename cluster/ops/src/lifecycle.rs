@@ -1,0 +1,14 @@
+//! Creates, restores, recovers, upgrades and deletes a cluster.
+
+pub(crate) mod checks;
+pub mod create;
+pub mod delete;
+pub(crate) mod growth;
+pub(crate) mod handover;
+pub(crate) mod program;
+pub mod recover;
+pub(crate) mod refusals;
+pub mod restore;
+pub(crate) mod restore_steps;
+pub(crate) mod seed;
+pub mod upgrade;

@@ -1,0 +1,159 @@
+//! `infrakit cluster login` and `update-credentials`: the operator's access to the cluster, and the cluster's access to its provider.
+
+pub mod endpoint;
+pub(crate) mod session;
+pub mod shell;
+pub mod trust;
+
+use std::time::{Duration, Instant};
+
+use blueprint::{CLUSTER_TAG, FIREWALL};
+use model::Description;
+use model::objects::cluster::BackupLocation;
+use model::objects::owned::COLLECTION_TAG;
+use model::tags::Tags;
+use serde_json::json;
+use spi::{Call, Class, Instances, Reconfigure};
+
+use crate::access::credentials;
+use crate::access::home::{self, Record};
+use crate::failure::Failure;
+use crate::provider::account::{Account, Asset, POLL_INTERVAL};
+use crate::spec::file::ClusterFile;
+use crate::spec::host_firewall;
+use crate::spec::update::{client_of, stored, warn_of_lost_sources};
+use crate::{console, exit};
+use session::Session;
+
+const FIREWALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// `updates_firewall` is the flag `--update-firewall`.
+pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Failure> {
+    let _lock = home::lock(&file.name)?;
+    let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
+    let assets = account.list().await?;
+    session::check_account(&file, &record, &assets).await?;
+    if updates_firewall {
+        match file.blueprint.features().needs_host_firewall() {
+            true => update_host_firewall(&file, &account.control_plane_in(&assets)).await?,
+            false => update_firewall(&file, &account, &assets).await?,
+        }
+        console::note(&format!(
+            "updated the firewall; run `infrakit apply {}` to store the change",
+            file.argument()
+        ));
+    }
+    let session = Session::open(&file, &account.control_plane_in(&assets)).await?;
+    if updates_firewall && let Ok((applied, _)) = stored(&session.client, &file.name).await {
+        warn_of_lost_sources(&file.cluster, &applied.cluster);
+    }
+    if !record.id.is_empty() && assets.iter().all(|it| it.owner() != record.id) {
+        session::forget(&file.name, &mut record)?;
+    }
+    let commands = session.save_all(&file, &mut record).await?;
+    Ok(format!("logged in to cluster `{}`; try:\n{commands}", file.name))
+}
+
+/// Takes only `Access.From` from the file, because only `apply` checks a changed list of hosts.
+async fn update_host_firewall(file: &ClusterFile, control_plane: &[Description]) -> Result<(), Failure> {
+    let session = Session::open(file, control_plane).await?;
+    let (mut applied, _) = stored(&session.client, &file.name).await?;
+    if !applied.cluster.has_host_firewall() {
+        return Err(Failure::new(format!("cluster `{}` has no firewall", file.name))
+            .remedy("add `Hardened: true` to its file, and apply it")
+            .exit(exit::NOT_FOUND));
+    }
+    applied.cluster.access = file.cluster.access.clone();
+    // The paths of the keys are relative to the file.
+    applied.cluster.provider.files = file.cluster.provider.files.clone();
+    applied.path = file.path.clone();
+    host_firewall::mark_pending(&session.client).await?;
+    // One dead machine must not keep the operator from logging in.
+    if let Err(failure) =
+        host_firewall::update(&applied, &[&applied.cluster.control_plane], &session.client).await
+    {
+        console::warn(&format!("{}: {}", failure.what, failure.cause));
+    }
+    Ok(())
+}
+
+/// The managers report the change as drift, and leave it until the next `apply`.
+async fn update_firewall(file: &ClusterFile, account: &Account, assets: &[Asset]) -> Result<(), Failure> {
+    let declared = file.blueprint.firewalls(&file.name, &file.cluster)?;
+    let own = || assets.iter().filter(|it| it.tag(COLLECTION_TAG) == file.name);
+    let mut firewalls =
+        own().filter(|it| it.name().starts_with(FIREWALL) && declared.contains_key(it.name())).peekable();
+    if firewalls.peek().is_none() {
+        return Err(Failure::new(format!("the provider lists no firewall of cluster `{}`", file.name))
+            .exit(exit::NOT_FOUND));
+    }
+    for firewall in firewalls {
+        let spec = json!({"Properties": declared[firewall.name()]["properties"]}).to_string();
+        let fill = |text: String, it: &Asset| {
+            text.replace(
+                &format!("\"@depend('{}/ID')@\"", it.name()),
+                &json!(it.instance.id.as_str()).to_string(),
+            )
+        };
+        let (spec, began) = (spi::instance_spec_from_json(&own().fold(spec, fill))?, Instant::now());
+        while let Err(error) = account
+            .plugin
+            .reconfigure(firewall.plugin.subtype(), &firewall.instance.id, &spec, &spec, &Call::default())
+            .await
+        {
+            if error.class == Class::InvalidSpec || began.elapsed() > FIREWALL_TIMEOUT {
+                return Err(error.into());
+            }
+            tokio::time::sleep(POLL_INTERVAL * 4).await;
+        }
+    }
+    Ok(())
+}
+
+/// Sets a tag to the value that it has. With credentials that may only read, the managers could heal nothing.
+async fn check_may_write(file: &ClusterFile, account: &Account, machines: &[Asset]) -> Result<(), Failure> {
+    // One machine may be busy, or about to go.
+    const MAX_ATTEMPTS: usize = 3;
+    let tags = Tags::from([(CLUSTER_TAG.to_owned(), file.name.clone())]);
+    let mut why = String::new();
+    for Asset { plugin, instance, .. } in machines.iter().take(MAX_ATTEMPTS) {
+        match account.plugin.instances(plugin.subtype()).label(&instance.id, &tags, &Call::default()).await {
+            // A plugin that cannot change tags answers with this class.
+            Err(error) if error.class != Class::InvalidSpec => why = error.message,
+            _ => return Ok(()),
+        }
+    }
+    Err(Failure::new(format!("these credentials cannot change the machines of cluster `{}`", file.name))
+        .cause(why)
+        .remedy("use credentials that may read and write; nothing was changed")
+        .exit(exit::REFUSED))
+}
+
+pub async fn update_credentials(mut file: ClusterFile, host: Option<&str>) -> Result<(), Failure> {
+    let client = client_of(&file.name, host).await?;
+    let (applied, _) = stored(&client, &file.name).await?;
+    // With the credentials of another account, the managers would take every machine for lost.
+    let (id, account) = (client.status().await?.cluster, Account::open(&file).await?);
+    let mut machines = account.machines().await?;
+    machines.retain(|it| it.owner() == id);
+    if machines.is_empty() {
+        return Err(Failure::new(format!("these credentials list no machine of cluster `{}`", file.name))
+            .remedy("use credentials for the cluster's account; nothing was changed")
+            .exit(exit::REFUSED));
+    }
+    check_may_write(&file, &account, &machines).await?;
+    let bucket = applied.cluster.backups.as_ref().filter(|it| matches!(it.to, BackupLocation::Bucket { .. }));
+    if let Some(backups) = bucket.filter(|_| credentials::access_key().is_ok()) {
+        credentials::check_storage(&file.name, Some(backups)).await?;
+        credentials::store_access_key(&client, Some(backups)).await?;
+    }
+    // Only `apply` checks a changed list of hosts.
+    (file.cluster.resolved, file.plugin.files) = (applied.cluster.resolved, applied.plugin.files);
+    let missed = file.credentials()?.distribute(&file, &client).await?;
+    if !missed.is_empty() {
+        return Err(Failure::new("cannot update the provider credentials on some managers")
+            .cause(missed.join("\n"))
+            .remedy("run the command again, or replace those machines"));
+    }
+    Ok(())
+}

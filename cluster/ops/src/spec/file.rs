@@ -1,0 +1,177 @@
+//! A `cluster` document that its provider supports.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use blueprint::{Blueprint, CONTROL_PLANE, Cluster, PluginSettings, group_name};
+use cluster_expand::{ExistingGroup, Input};
+use model::objects::ObjectSpec;
+use serde_json::Value;
+
+use super::providers::{GENERIC, blueprint_of};
+use crate::failure::Failure;
+use crate::plugins::served;
+use crate::{exit, wording};
+
+pub struct ClusterFile {
+    /// For messages, and as the start of relative paths.
+    pub path: String,
+    pub name: String,
+    /// As they were written.
+    pub properties: Value,
+    pub cluster: Cluster,
+    pub blueprint: &'static dyn Blueprint,
+    pub plugin: PluginSettings,
+    /// By their names. Renewals may have updated their images since those were resolved.
+    pub existing_groups: BTreeMap<String, ExistingGroup>,
+    /// The objects of the add-ons whose `Manifest` is a path, by the add-ons' names.
+    pub(super) packed_manifests: BTreeMap<String, Value>,
+}
+
+fn invalid(path: &str, what: &str) -> Failure {
+    let failure = Failure::new(format!("{path}: {what}")).exit(exit::INVALID_FILE);
+    failure.remedy("fix the file; nothing was changed")
+}
+
+impl ClusterFile {
+    pub fn new(path: &str, spec: &ObjectSpec) -> Result<Self, Failure> {
+        let (cluster, name) = (spec.read(Cluster::read), spec.key.name.to_string());
+        let kind = cluster.provider.plugin.lookup();
+        let exists = builtin::kind(kind).is_some() || served::is_installed(kind);
+        let blueprint =
+            if exists { blueprint_of(kind) } else { Err("is not a known plugin") }.map_err(|why| {
+                let known = Vec::from_iter(builtin::BLUEPRINTS.iter().map(|it| it.0).chain(GENERIC));
+                invalid(path, &format!("Provider.Plugin: `{kind}` {why}"))
+                    .remedy(format!("use one of {}", known.join(", ")))
+            })?;
+        let problems = unsupported_fields(&cluster, blueprint);
+        if !problems.is_empty() {
+            return Err(invalid(path, &problems.join(&format!("\n{path}: "))));
+        }
+        let plugin = blueprint.plugin(&name, &cluster).map_err(|it| invalid(path, &it.message))?;
+        let mut document: Value = serde_json::from_str(spec.document.as_json()).unwrap_or_default();
+        Ok(Self {
+            path: path.to_owned(),
+            name,
+            properties: document["properties"].take(),
+            cluster,
+            blueprint,
+            plugin,
+            existing_groups: BTreeMap::new(),
+            packed_manifests: BTreeMap::new(),
+        })
+    }
+
+    pub fn input(&self) -> Input<'_> {
+        Input {
+            name: &self.name,
+            properties: &self.properties,
+            cluster: &self.cluster,
+            features: self.blueprint.features(),
+            plugin: &self.plugin,
+            takes_namespace: builtin::kind(self.kind()).is_some_and(|it| it.takes("namespace")),
+            schemas: builtin::SCHEMAS,
+            existing_groups: &self.existing_groups,
+            packed_manifests: &self.packed_manifests,
+        }
+    }
+
+    pub fn apply_set(&self) -> String {
+        format!("cluster/{}", self.name)
+    }
+
+    /// The path, for a command that a message suggests.
+    pub fn argument(&self) -> String {
+        wording::argument(&self.path)
+    }
+
+    pub fn invalid(&self, what: impl AsRef<str>) -> Failure {
+        invalid(&self.path, what.as_ref())
+    }
+
+    /// An error of a check that involves the provider.
+    pub fn refused(&self, error: spi::Error) -> Failure {
+        match error.class {
+            spi::Class::InvalidSpec => {
+                self.invalid(&error.message).remedy("fix the file; nothing was changed")
+            }
+            _ => Failure::new(format!("cannot use the provider `{}`", self.kind()))
+                .cause(error.message)
+                .remedy("check the provider's credentials and your connection; nothing was changed"),
+        }
+    }
+
+    /// The kind of the provider's plugin.
+    pub fn kind(&self) -> &str {
+        self.cluster.provider.plugin.lookup()
+    }
+
+    /// The name of the control plane's group.
+    pub fn control_plane(&self) -> String {
+        group_name(&self.name, CONTROL_PLANE)
+    }
+
+    pub fn local_path(&self, written: &str) -> PathBuf {
+        let path = match written.strip_prefix("~/").zip(std::env::home_dir()) {
+            Some((rest, home)) => home.join(rest),
+            None => Path::new(&self.path).with_file_name("").join(written),
+        };
+        std::path::absolute(&path).unwrap_or(path)
+    }
+}
+
+/// An ignored field would mislead, above all `Access.From` without a firewall.
+fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<String> {
+    const RAW: &str = "remove it, and use the plugin's own Properties";
+    const OWN_FIREWALL: &str = "remove it, and use your own firewall";
+    let (has, Cluster { provider, access, .. }) = (blueprint.features(), cluster);
+    let (plugin, mut problems) = (provider.plugin.lookup(), Vec::new());
+    // A field with an example is required.
+    let mut check =
+        |path: &str, is_set: bool, is_optional: bool, example: Option<&str>, remedy: &str| match example {
+            Some(example) if !is_set => {
+                problems.push(format!("{path}: `{plugin}` needs this field, such as {example}"))
+            }
+            None if is_set && !is_optional => {
+                problems.push(format!("{path}: `{plugin}` does not support this field; {remedy}"));
+            }
+            _ => {}
+        };
+    let host = "[{name: a, address: 192.0.2.1, host_key: …}]";
+    check("Provider.Location", provider.location.is_some(), false, has.location, RAW);
+    check("Provider.Hosts", !provider.hosts.is_empty(), false, has.hosts.then_some(host), "remove it");
+    check(
+        "Access.From",
+        !access.from.is_empty(),
+        has.limits_sources(),
+        has.requires_sources().then_some("[203.0.113.0/24]"),
+        OWN_FIREWALL,
+    );
+    check("Access.PublicPorts", !access.public_ports.is_empty(), has.firewall, None, OWN_FIREWALL);
+    check("ControlPlane.LoadBalancer", cluster.has_load_balancer, has.load_balancer, None, "remove it");
+    check(
+        "Kubernetes.CloudController",
+        cluster.cloud_controller == Some(true),
+        has.cloud_controller,
+        None,
+        "remove it",
+    );
+    for pool in cluster.pools() {
+        check(
+            &pool.path("Type"),
+            pool.machine_type.is_some(),
+            false,
+            has.machine_types.first().copied(),
+            RAW,
+        );
+        check(&pool.path("Image"), pool.image.is_some(), has.image.is_some(), None, RAW);
+        check(&pool.path("Spot"), pool.is_spot, has.spot, None, RAW);
+    }
+    if let Some(kind) = builtin::kind(plugin) {
+        for key in provider.options.keys().chain(provider.files.keys()).filter(|it| !kind.takes(it)) {
+            let known = Vec::from_iter(kind.options.iter().map(|it| it.key)).join(", ");
+            problems.push(format!("Provider: `{plugin}` has no option `{key}`; its options are {known}"));
+        }
+    }
+    problems
+}
