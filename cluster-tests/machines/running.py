@@ -178,7 +178,8 @@ class RunningCluster(ABC):
         managers = self.query("node", "ls")["items"]
         found = sorted((it["address"].rpartition(":")[0], it["role"] != "Learner", it["status"]) for it in managers)
         check(found == [(it, True, "Reachable") for it in self.addresses(CONTROL_PLANE)], f"the managers are {found}")
-        groups = [self.query("group", "describe", it["name"]) for it in self.query("group", "ls")["items"]]
+        names = [it["name"] for it in self.query("group", "ls")["items"]]
+        groups = [self.query("group", "describe", it) for it in names if not it.startswith("resource.")]
         check(all(it["ready"] == it["desired"] for it in groups), f"the groups wait for {[it['waits'] for it in groups]}")
         check(len(self.servers()) == sum(it["desired"] for it in groups), f"the machines are {self.addresses()}")
         if self.is_kubernetes:

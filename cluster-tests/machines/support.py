@@ -42,8 +42,12 @@ def run(*command: str, text: str = "", timeout: float = 60, codes: Sequence[int]
 def until(what: str, condition: Callable[[], T | None], timeout: float = 600, interval: float = 1) -> T:
     """Returns the first true result. A condition that fails is tried again."""
     deadline = time.monotonic() + timeout
+    next_report = time.monotonic() + 60
     last: object = None
     while time.monotonic() < deadline:
+        if time.monotonic() > next_report:
+            say(f"still waiting until {what}: {str(last)[:300]}")
+            next_report += 60
         try:
             last = result = condition()
             if result:
