@@ -1,11 +1,12 @@
 //! The HTTP client of all plugins, which use it as `kit::http`. It is a crate of its own because `spi` needs it too.
 //!
-//! It never follows a redirect and never repeats a request that may have been sent. Its errors contain no URL, header or body,
+//! [`Client`] never follows a redirect and never repeats a request that may have been sent. Its errors contain no URL, header or body,
 //! so they cannot leak credentials.
 
 #![warn(missing_docs)]
 
 mod connector;
+pub mod fetch;
 mod tls;
 
 use std::path::PathBuf;

@@ -8,7 +8,6 @@ pub mod backend_probe;
 pub mod boot;
 pub mod certificate_copies;
 pub mod escape;
-pub mod fetch;
 pub mod instance_log;
 pub mod listing;
 pub mod logging;
@@ -24,7 +23,7 @@ pub mod tags;
 
 use std::process::ExitCode;
 
-pub use http_client as http;
+pub use http_client::{self as http, fetch};
 
 /// The whole `main` of a plugin that is a program of its own.
 pub fn main(kind: &spi::Kind) -> ExitCode {

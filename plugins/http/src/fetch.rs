@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::http::{Bytes, Client, Config, Request, Response, StatusCode, Tls, header};
+use crate::{Bytes, Client, Config, Request, Response, StatusCode, Tls, header};
 
 const MAX_REDIRECTS: usize = 5;
 /// A registry answers 404 unless the request names the format of the image's manifest.
