@@ -197,6 +197,11 @@ pub enum Change {
         volumes: Vec<VolumeRef>,
         change: Box<Change>,
     },
+    /// Set these secrets and then make this change, all or nothing.
+    WithSecrets {
+        secrets: Vec<(SecretName, Secret)>,
+        change: Box<Change>,
+    },
 }
 
 /// What a change that is computed from a group depends on. Unlike the revision, it also changes with a resize or a pause.
@@ -313,11 +318,18 @@ impl Change {
         if volumes.is_empty() { self } else { Change::AllowDataLoss { volumes, change: Box::new(self) } }
     }
 
+    /// This change with these secrets, if there are any.
+    #[must_use]
+    pub fn with_secrets(self, secrets: Vec<(SecretName, Secret)>) -> Self {
+        if secrets.is_empty() { self } else { Change::WithSecrets { secrets, change: Box::new(self) } }
+    }
+
     /// The lowest feature level that supports this change. A manager with a lower one would stop at such a log
     /// entry, so none is written while the cluster has such a manager.
     pub fn level(&self) -> u32 {
         match self {
             Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
+            Change::WithSecrets { .. } => 5,
             Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,
             Change::DeclareObjects { objects, .. } if objects.iter().any(|it| !it.confirmed.is_empty()) => 5,
             // An older manager would boot a hardened machine without its firewall.

@@ -221,6 +221,12 @@ impl State {
             Change::AllowDataLoss { volumes, change } => {
                 self.atomically(context, |it, context| it.allow_data_loss(context, volumes, change))
             }
+            Change::WithSecrets { secrets, change } => self.atomically(context, |it, context| {
+                for (name, value) in secrets {
+                    accepted(it.set_secret(context, name, value))?;
+                }
+                accepted(it.change(context, change))
+            }),
             Change::AddDataType { plugin } => self.add_data_type(plugin),
             Change::IfVersion { group, version, changes } => self.atomically(context, |it, context| {
                 it.check_version(group, *version)?;

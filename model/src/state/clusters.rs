@@ -89,7 +89,8 @@ impl State {
         Err(invalid(key, format!("{}; {remedy}", requirement.reason())))
     }
 
-    fn meets(&self, requirement: Requirement) -> bool {
+    /// Whether the state itself shows that the requirement is met.
+    pub fn meets(&self, requirement: Requirement) -> bool {
         match requirement {
             Requirement::BackupKeySaved => self.backup_key.as_ref().is_some_and(|it| it.exported),
             Requirement::AccessKeyStored => {

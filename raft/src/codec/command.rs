@@ -56,6 +56,19 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
     })
 }
 
+fn secret(name: &SecretName, value: &Secret) -> pb::SetSecret {
+    pb::SetSecret { name: name.as_str().to_owned(), value: value.expose().to_vec().into() }
+}
+
+fn nested(inner: &Change, level: u32) -> Option<Box<pb::Command>> {
+    Some(Box::new(pb::Command { change: Some(change(inner, level)), ..Default::default() }))
+}
+
+fn from_nested(command: Option<Box<pb::Command>>) -> Result<Box<Change>, Corrupt> {
+    let inner = command.and_then(|it| it.change).ok_or_else(|| Corrupt::missing("change"))?;
+    from_change(inner).map(Box::new)
+}
+
 fn change(change: &Change, level: u32) -> pb::command::Change {
     use pb::command::Change as Wire;
     match change {
@@ -101,12 +114,13 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::ForgetVolumes(all) => {
             Wire::ForgetVolumes(pb::ForgetVolumes { volumes: volumes::references(all) })
         }
+        Change::WithSecrets { secrets, change } => Wire::WithSecrets(Box::new(pb::WithSecrets {
+            secrets: secrets.iter().map(|(name, value)| secret(name, value)).collect(),
+            change: nested(change, level),
+        })),
         Change::AllowDataLoss { volumes: all, change } => Wire::AllowDataLoss(Box::new(pb::AllowDataLoss {
             volumes: volumes::references(all),
-            change: Some(Box::new(pb::Command {
-                change: Some(self::change(change, level)),
-                ..Default::default()
-            })),
+            change: nested(change, level),
         })),
         Change::AddDataType { plugin } => Wire::AddDataType(plugin.to_string()),
         Change::IfVersion { group, version, changes } => Wire::IfVersion(pb::IfVersion {
@@ -160,10 +174,7 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         }
         Change::Rotate { next, bridge } => Wire::Rotate(rotate(next, bridge)),
         Change::StepRotation { after } => Wire::StepRotation(after.0),
-        Change::SetSecret { name, value } => Wire::SetSecret(pb::SetSecret {
-            name: name.as_str().to_owned(),
-            value: value.expose().to_vec().into(),
-        }),
+        Change::SetSecret { name, value } => Wire::SetSecret(secret(name, value)),
         Change::RemoveSecret { name } => Wire::RemoveSecret(name.as_str().to_owned()),
         Change::RemoveVariable { key } => Wire::RemoveVariable(key.clone()),
         Change::Terraform { name, step } => Wire::Terraform(terraform::change(name, step)),
@@ -271,11 +282,15 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
         Wire::Boot(it) => boot::from_change(it)?,
         Wire::ReportVolumes(it) => Change::ReportVolumes(volumes::from_reports(it)?),
         Wire::ForgetVolumes(it) => Change::ForgetVolumes(volumes::from_references(it.volumes)?),
-        Wire::AllowDataLoss(it) => {
-            let change = it.change.and_then(|it| it.change).ok_or_else(|| Corrupt::missing("change"))?;
-            Change::AllowDataLoss {
-                volumes: volumes::from_references(it.volumes)?,
-                change: Box::new(from_change(change)?),
+        Wire::AllowDataLoss(it) => Change::AllowDataLoss {
+            volumes: volumes::from_references(it.volumes)?,
+            change: from_nested(it.change)?,
+        },
+        Wire::WithSecrets(it) => {
+            let secret = |set: pb::SetSecret| (SecretName::new(set.name), Secret::new(&set.value[..]));
+            Change::WithSecrets {
+                secrets: it.secrets.into_iter().map(secret).collect(),
+                change: from_nested(it.change)?,
             }
         }
         Wire::AddDataType(plugin) => Change::AddDataType { plugin: plugin.into() },

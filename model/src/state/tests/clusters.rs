@@ -67,6 +67,21 @@ fn only_a_restore_changes_the_location() {
 }
 
 #[test]
+fn the_secrets_of_a_change_are_stored_with_it_or_not_at_all() {
+    let mut machine = with_cluster(5);
+    machine.apply(Change::UseBackupKey { key: Secret::new(&[1; 32][..]), export: true });
+    let access_key =
+        Backups::ACCESS_KEY_SECRETS.map(|name| (SecretName::new(name), Secret::new(&b"dummy"[..])));
+    let change = |confirmed| {
+        declare(json!({"Backups": {"To": "s3://bucket"}}), confirmed).with_secrets(access_key.to_vec())
+    };
+    assert!(refusal(&mut machine, change(&[])).contains("has to be checked"));
+    assert!(machine.state.secrets.is_empty());
+    assert_eq!(refusal(&mut machine, change(&[Requirement::BackupStorageChecked])), "");
+    assert_eq!(machine.state.secrets.len(), 2);
+}
+
+#[test]
 fn a_bucket_needs_a_check_an_access_key_and_a_saved_backup_key() {
     let mut machine = with_cluster(5);
     let bucket = json!({"Backups": {"To": "s3://bucket"}});

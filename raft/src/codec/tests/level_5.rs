@@ -74,6 +74,10 @@ pub(super) fn changes() -> Vec<Change> {
         },
         Change::Report(round().with_facts([Fact::Returned { instance: of_compute("i-0") }])),
         confirmed_change(),
+        confirmed_change().with_secrets(vec![(
+            model::secret::SecretName::new("key"),
+            model::access::Secret::new(&b"value"[..]),
+        )]),
     ]
 }
 
