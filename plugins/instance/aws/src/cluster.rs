@@ -95,6 +95,9 @@ impl Blueprint for ClusterBlueprint {
         if is_new {
             cloud_controller::record_at_creation(cluster);
         }
+        if is_new && cluster.is_hardened() {
+            cluster.resolved.insert(pins::READS_OFFERINGS.to_owned(), true.to_string());
+        }
         cluster.resolved = lookups::resolve(&connect(setup)?.api, region(cluster)?, cluster).await?;
         Ok(())
     }

@@ -10,6 +10,9 @@ pub(super) type Pins = BTreeMap<String, String>;
 /// The zones of the subnets, in the order of their ranges, with commas between them.
 pub(super) const ZONES: &str = "aws.zones";
 
+/// Present if the managers' role may read in which zones a type is offered. The managers cannot change their role later.
+pub(super) const READS_OFFERINGS: &str = "aws.reads-offerings";
+
 pub(super) const DEFAULT_IMAGE: &str = "debian-13";
 
 pub(super) fn machine_type(pool: &NodePool) -> &str {

@@ -4,10 +4,13 @@ use blueprint::{Cluster, cloud_controller};
 use serde_json::{Value, json};
 use spi::Error;
 
+use super::pins::READS_OFFERINGS;
 use crate::api::Api;
 
 /// The managers cannot change their own role. A changed policy therefore needs a new file, which only new clusters get.
 const POLICY: &str = include_str!("../../../../../deploy/aws/control-plane-policy.json");
+/// What the leader needs to resolve a new machine type.
+const OFFERINGS_POLICY: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"ec2:DescribeInstanceTypeOfferings","Resource":"*"}]}"#;
 /// What the cloud controller and the CSI driver need in addition.
 const CONTROLLER_POLICY: &str = include_str!("../../../../../deploy/aws/cloud-controller-policy.json");
 
@@ -28,6 +31,9 @@ pub(super) fn control_plane(name: &str, region: &str, cluster: &Cluster) -> Valu
         json!({"PolicyName": title, "PolicyDocument": document})
     };
     let mut policies = vec![policy("control-plane", POLICY)];
+    policies.extend(
+        cluster.resolved.contains_key(READS_OFFERINGS).then(|| policy("offerings", OFFERINGS_POLICY)),
+    );
     policies
         .extend(cloud_controller::is_enabled(cluster).then(|| policy("cloud-controller", CONTROLLER_POLICY)));
     let trust = include_str!("trust-policy.json").trim();
