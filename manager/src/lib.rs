@@ -9,6 +9,7 @@ mod budget;
 mod call_gate;
 mod clock;
 pub mod cluster_backup;
+pub mod cluster_file;
 mod controllers;
 mod daemon;
 mod disk;

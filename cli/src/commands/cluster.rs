@@ -11,7 +11,7 @@ mod versions;
 
 use clap::Subcommand;
 use cluster_ops::access::home::Record;
-use cluster_ops::spec::update::{ClusterUpdate, client_of};
+use cluster_ops::spec::update::client_of;
 
 use super::named_host;
 use crate::global::Global;
@@ -124,9 +124,8 @@ async fn render(source: &Source, global: &Global) -> Result<(), Failure> {
     let mut file = source.read().await?;
     if Record::load(&file.name)?.context.is_some() || named_host(global).is_some() {
         let client = client_of(&file.name, global.host()).await?;
-        file = ClusterUpdate::new(file, &client).await?.file;
-    } else {
-        file.resolve().await?;
+        return output::raw(&file.expand_at(&client).await?.1);
     }
+    file.resolve().await?;
     output::raw(&file.expand()?.text.1)
 }

@@ -1,6 +1,6 @@
 //! The page on what each provider supports in a `cluster`.
 
-use cluster_ops::spec::providers::{GENERIC, UNSUITABLE, blueprint_of};
+use builtin::{GENERIC, UNSUITABLE, blueprint_of};
 
 const INTRODUCTION: &str = "# Cluster providers
 

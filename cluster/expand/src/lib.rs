@@ -15,6 +15,7 @@ mod documents;
 mod error;
 mod flavor;
 mod input;
+pub mod manifests;
 mod patch;
 mod plain_text;
 pub mod plugin;

@@ -13,7 +13,7 @@ pub const RUNC: &str = "Kubernetes.Runc.";
 pub const CHECKSUM: &str = "Kubernetes.Checksum.";
 
 /// A field of a flavor's properties, in any letter case.
-fn field_of<'a>(properties: &'a Value, name: &str) -> Option<&'a Value> {
+pub(crate) fn field_of<'a>(properties: &'a Value, name: &str) -> Option<&'a Value> {
     properties.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
@@ -22,18 +22,6 @@ pub fn written_install<'a>(cluster: &'a Cluster, pool: &'a NodePool, field: &str
     [&pool.flavor, &cluster.flavor]
         .into_iter()
         .find_map(|flavor| field_of(field_of(flavor, "Install")?, field))
-}
-
-/// Records the old `Kubernetes.Version` when it changes.
-///
-/// InfraKit 0.5.0 recorded no release, and its machines use the distribution's containerd. With this entry, a return to the old version
-/// gives those machines again.
-pub fn note_change(old: &Cluster, new: &mut Cluster) {
-    if let Some(version) = old.kubernetes_version()
-        && Some(version) != new.kubernetes_version()
-    {
-        new.resolved.entry(format!("{}{version}", Cluster::RELEASE)).or_insert_with(|| version.to_owned());
-    }
 }
 
 /// The Kubernetes release of the machines.

@@ -40,6 +40,27 @@ pub fn add_defaults(cluster: &mut Cluster, authorized_keys: String, variables: &
     }
 }
 
+/// Whether the cluster has the entries of [`add_defaults`].
+pub fn is_complete(cluster: &Cluster) -> bool {
+    [Cluster::LAYOUT, SSH_KEY, VARIABLES, RUNS_PODS].iter().all(|key| cluster.resolved.contains_key(*key))
+}
+
+/// Gives a new version of a cluster the values that were resolved for the stored one.
+pub fn inherit(new: &mut Cluster, old: &Cluster, features: Features) {
+    new.resolved.clone_from(&old.resolved);
+    // An unknown layout stays, and is refused later.
+    if new.asks_for_hardening && has_known_layout(old) {
+        harden(new, features);
+    }
+    // InfraKit 0.5.0 recorded no release, and its machines use the distribution's containerd. With this entry, a return to the old
+    // version gives those machines again.
+    if let Some(version) = old.kubernetes_version()
+        && Some(version) != new.kubernetes_version()
+    {
+        new.resolved.entry(format!("{}{version}", Cluster::RELEASE)).or_insert_with(|| version.to_owned());
+    }
+}
+
 /// False if a later release has resolved the cluster. The templates of this release would then replace its machines.
 pub fn has_known_layout(cluster: &Cluster) -> bool {
     cluster.resolved.get(Cluster::LAYOUT).is_some_and(|layout| KNOWN_LAYOUTS.contains(&layout.as_str()))
@@ -57,7 +78,7 @@ pub fn select_layout(cluster: &mut Cluster, features: Features, is_new: bool) {
 }
 
 /// Selects the hardened layout, with a firewall on each machine if the provider has none.
-pub fn harden(cluster: &mut Cluster, features: Features) {
+fn harden(cluster: &mut Cluster, features: Features) {
     cluster.resolved.insert(Cluster::LAYOUT.to_owned(), Cluster::HARDENED_LAYOUT.to_owned());
     if features.needs_host_firewall() {
         cluster.resolved.insert(Cluster::HOST_FIREWALL.to_owned(), true.to_string());

@@ -9,8 +9,7 @@ pub mod lint;
 pub(crate) mod local_manifests;
 pub mod offers;
 pub mod origin;
-pub mod providers;
-pub(crate) mod release;
+mod pending;
 pub mod resolve;
 pub mod settings;
 #[cfg(test)]

@@ -6,25 +6,25 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use model::redaction::Redactor;
 use model::{Description, InstanceId, PluginName};
-use spi::blueprint::{ClusterProvider, ClusterQuery, GenericProvider, Layout, ProviderProfile};
+use spi::blueprint::{ClusterProvider, ClusterQuery, Layout, ProviderProfile};
 use spi::{Call, Error, interface};
 
 use super::Plugins;
 use super::redact::redacted_error;
 
 impl Plugins {
-    /// The provider's part of a cluster. Fails if the plugin does not answer.
+    /// The provider's part of a cluster. `None` if the plugin does not serve the interface. Fails if it does not answer.
     pub(crate) async fn cluster_provider(
         &self,
         plugin: &PluginName,
-    ) -> Result<Arc<dyn ClusterProvider>, Error> {
+    ) -> Result<Option<Arc<dyn ClusterProvider>>, Error> {
         // An outdated handshake could select the generic layout, which would replace the machines.
         let session = self.greet(plugin, &Call::default()).await?;
         if !session.hello.serves(interface::BLUEPRINT, "") {
-            return Ok(Arc::new(GenericProvider));
+            return Ok(None);
         }
         let provider = session.client.cluster_provider();
-        Ok(Arc::new(RedactingProvider { provider, redactor: self.redactor() }))
+        Ok(Some(Arc::new(RedactingProvider { provider, redactor: self.redactor() })))
     }
 }
 

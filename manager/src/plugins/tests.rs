@@ -164,16 +164,9 @@ async fn staged() -> Stage {
 }
 
 #[tokio::test]
-async fn only_a_running_plugin_without_a_blueprint_gets_the_generic_layout() {
+async fn a_plugin_without_a_blueprint_differs_from_one_that_does_not_answer() {
     let stage = staged().await;
-    let properties = serde_json::json!({"Swarm": {}, "Provider": {"Plugin": "tabletop/compute"}});
-    let query = spi::blueprint::ClusterQuery { properties, ..Default::default() };
-    let provider = stage.plugins.cluster_provider(&"tabletop/compute".into()).await.expect("it runs");
-    assert_eq!(
-        provider.describe(&query).await.expect("no field is refused").plugin.types,
-        ["tabletop/compute"]
-    );
-
+    assert!(stage.plugins.cluster_provider(&"tabletop/compute".into()).await.expect("it runs").is_none());
     assert!(stage.plugins.cluster_provider(&"absent".into()).await.is_err());
 }
 

@@ -2,7 +2,10 @@
 //!
 //! A plan and an apply run the same checks. A plan then forecasts the actions, and an apply writes one log entry.
 
+mod cluster_checks;
 pub(super) mod documents;
+mod entry;
+mod expansion;
 pub(super) mod forecast;
 pub(super) mod groups;
 mod imports;
@@ -23,5 +26,5 @@ mod set;
 pub(super) mod sizes;
 mod spelling;
 
-pub(super) use request::confirmations;
+pub(super) use request::{confirmations, set_specs};
 pub(super) use set::ChangeSet;

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tonic::{Request, Response};
 
 use super::answers::no_group;
-use super::changes::{ChangeSet, documents, masks};
+use super::changes::{documents, masks};
 use super::{Answered, Service, conditions, pages, principal, queue, role};
 use crate::controllers::prune;
 use crate::controllers::status::{Item, state_of};
@@ -38,12 +38,12 @@ pub(super) fn find<'a>(state: &'a State, key: &ObjectKey) -> Result<&'a ObjectSt
 impl Objects for Service {
     async fn plan(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsPlan> {
         let asks_plugins = role(&request) >= Role::Operator;
-        Ok(Response::new(self.plan_changes(ChangeSet::for_plan(request.into_inner())?, asks_plugins).await?))
+        Ok(Response::new(self.plan_request(&mut request.into_inner(), asks_plugins).await?))
     }
 
     async fn apply(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsApplied> {
         let by = principal(&request);
-        Ok(Response::new(self.apply_changes(ChangeSet::of(request.into_inner())?, &by).await?))
+        Ok(Response::new(self.apply_request(request.into_inner(), &by).await?))
     }
 
     async fn list(&self, request: Request<pb::ListObjectsRequest>) -> Answered<pb::ObjectList> {

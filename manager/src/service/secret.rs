@@ -13,6 +13,19 @@ fn name(text: &str) -> Result<SecretName, Error> {
     SecretName::check(text).map_err(|why| Error::new(Code::Invalid, why).remedy("nothing was changed"))
 }
 
+/// A secret is substituted within texts, so its value must be text.
+pub(super) fn checked_value(name: &SecretName, value: Vec<u8>) -> Result<Secret, Error> {
+    let invalid = |what: String| Error::new(Code::Invalid, what).remedy("nothing was changed");
+    let text = std::str::from_utf8(&value);
+    let text = text.map_err(|_| invalid(format!("the value of secret `{name}` is not valid UTF-8")))?;
+    if text.is_empty() || text.len() > LARGEST || text.contains('\0') {
+        return Err(invalid(format!(
+            "a secret must be 1 to {LARGEST} bytes long and must not contain NUL bytes"
+        )));
+    }
+    Ok(Secret::new(value))
+}
+
 #[tonic::async_trait]
 impl Secrets for Service {
     async fn set(&self, request: Request<pb::SetSecretRequest>) -> Answered<pb::Done> {
@@ -40,16 +53,7 @@ impl Service {
     ) -> Result<(), Error> {
         let id = api::request_id(&request.request_id)?;
         let name = name(&request.name)?;
-        let invalid = |what: String| Error::new(Code::Invalid, what).remedy("nothing was changed");
-        let text = std::str::from_utf8(&request.value);
-        // It is substituted within texts.
-        let text = text.map_err(|_| invalid(format!("the value of secret `{name}` is not valid UTF-8")))?;
-        if text.is_empty() || text.len() > LARGEST || text.contains('\0') {
-            return Err(invalid(format!(
-                "a secret must be 1 to {LARGEST} bytes long and must not contain NUL bytes"
-            )));
-        }
-        let value = Secret::new(request.value);
+        let value = checked_value(&name, request.value)?;
         self.refuse_if_owned(&name, Some(&value)).await?;
         self.propose(id, by, Change::SetSecret { name, value }).await.map(drop)
     }

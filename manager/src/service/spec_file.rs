@@ -12,7 +12,7 @@ use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
 use super::changes::documents::{self, shown_spec};
-use super::changes::{ChangeSet, confirmations, masks};
+use super::changes::{confirmations, masks, set_specs};
 use super::object::key;
 use super::rollout::kept;
 use super::{Answered, Service, principal, role};
@@ -39,9 +39,9 @@ impl SpecFiles for Service {
             Ok(draft) => draft,
             Err(problems) => return rejected(problems.list.iter().map(problem).collect()),
         };
-        let request =
+        let mut request =
             pb::ApplyObjectsRequest { apply_set, prune, ..objects_request(&draft, allow_missing_plugins) };
-        let plan = match self.plan_changes(ChangeSet::of(request.clone())?, asks_plugins).await {
+        let plan = match self.plan_request(&mut request, asks_plugins).await {
             Ok(plan) => plan,
             Err(error) if matches!(error.code, Code::Unavailable | Code::Busy | Code::Internal) => {
                 return Err(error.into());
@@ -61,6 +61,7 @@ impl SpecFiles for Service {
             objects: plan.objects,
             pruned: plan.pruned,
             takeovers: plan.takeovers,
+            needs: plan.needs,
             diffs,
         }))
     }
@@ -83,7 +84,7 @@ impl SpecFiles for Service {
         };
         // A repeated request is not checked again, because its own commit has changed the plan.
         if !asked.plan_digest.is_empty() && !is_done(&self.read().await?.state, id)? {
-            let plan = self.plan_changes(ChangeSet::of(request.clone())?, true).await?;
+            let plan = self.plan_request(&mut request, true).await?;
             request = pin(request, &plan);
             if digest(&request, &plan) != asked.plan_digest {
                 return Err(Error::new(Code::Conflict, "the plan is out of date")
@@ -97,7 +98,7 @@ impl SpecFiles for Service {
         request.commit.get_or_insert_default().request_id = api::request_id_bytes(id);
         (request.note, request.allow_data_loss) = (asked.note, asked.allow_data_loss);
         request.confirm = asked.confirm;
-        Ok(Response::new(self.apply_changes(ChangeSet::of(request)?, &by).await?))
+        Ok(Response::new(self.apply_request(request, &by).await?))
     }
 
     async fn get(&self, request: Request<pb::GetSpecFileRequest>) -> Answered<pb::SpecFile> {
@@ -166,14 +167,9 @@ async fn parse(text: String, plugins: PluginSchemas) -> Result<Result<Draft, Pro
 }
 
 fn objects_request(draft: &Draft, allow_missing_plugins: bool) -> pb::ApplyObjectsRequest {
-    let item = |spec| pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision: None };
-    let items = draft.specs.iter().map(item).collect();
-    pb::ApplyObjectsRequest {
-        commit: Some(pb::CommitRequest { request_id: Vec::new(), items, allow_missing_plugins }),
-        objects: draft.objects.iter().map(api::object_spec).collect(),
-        takeovers: api::takeovers(&draft.takeovers),
-        ..Default::default()
-    }
+    let mut request = pb::CommitRequest { allow_missing_plugins, ..Default::default() }.into();
+    set_specs(&mut request, draft);
+    request
 }
 
 /// The request with the specs that the plugins resolved, and conditional on the plan.

@@ -18,16 +18,24 @@ use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
 
+async fn plan_once(
+    known: Option<pb::ObjectsPlan>,
+    client: &Client,
+    declared: &Declared,
+    asked: &pb::ApplyObjectsRequest,
+) -> Result<pb::ObjectsPlan, Failure> {
+    match known {
+        Some(plan) => Ok(plan),
+        None => request::plan(client, asked).await.map_err(|error| declared.placed(error)),
+    }
+}
+
 pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Global) -> Result<u8, Failure> {
     out.check()?;
-    let Submission { declared, asked, client, cluster } = files.read(global).await?;
-    if out.is_set() && cluster.as_ref().is_some_and(|it| it.changes_hosts) {
-        return Err(Failure::usage("a change of Provider.Hosts cannot be saved as a plan")
-            .remedy("run `infrakit apply FILE` without a saved plan"));
-    }
+    let Submission { declared, asked, client, cluster, plan } = files.read(global).await?;
     let price = async { cluster.as_ref()?.file.quote().await };
-    let (plan, price) = tokio::join!(request::plan(&client, &asked), price);
-    let mut plan = plan.map_err(|it| declared.placed(it))?;
+    let (plan, price) = tokio::join!(plan_once(plan, &client, &declared, &asked), price);
+    let mut plan = plan?;
     let groups = &mut plan.groups.get_or_insert_default().planned;
     for (planned, findings) in groups.iter_mut().zip(declared.findings()) {
         planned.warnings = planned.warnings.iter().map(|it| format!("{}: {it}", planned.group)).collect();
@@ -61,16 +69,26 @@ pub(super) async fn commit(
     global: &Global,
 ) -> Result<u8, Failure> {
     duration(&wait.timeout)?;
-    let Submission { declared, mut asked, client, cluster } = files.read(global).await?;
-    (asked.note, asked.allow_data_loss) = (consent.note, consent.allow_data_loss);
-    if asked.prune {
-        asked.if_pruned = request::plan(&client, &asked).await.map_err(|it| declared.placed(it))?.pruned;
+    let Submission { declared, mut asked, client, mut cluster, plan } = files.read(global).await?;
+    asked.note = consent.note;
+    asked.allow_data_loss = consent.allow_data_loss;
+    let mut shown = Vec::new();
+    if asked.prune || cluster.is_some() {
+        let plan = plan_once(plan, &client, &declared, &asked).await?;
+        if cluster.is_some() {
+            shown.extend(plan.objects.into_iter().flat_map(|it| it.warnings));
+            shown.iter().for_each(|it| report::warn(it));
+        }
+        asked.if_pruned = plan.pruned;
         prune::confirm(&asked, consent.yes).await?;
+        if let Some(update) = &mut cluster {
+            Box::pin(update.prepare(&client, &plan.needs, &mut asked, consent.yes)).await?;
+        }
     }
-    if let Some(update) = &cluster {
-        asked.confirm = Box::pin(update.prepare(&client, consent.yes)).await?;
+    let mut applied = send(&client, &declared, &asked).await?;
+    for object in &mut applied.objects {
+        object.warnings.retain(|warning| !shown.contains(warning));
     }
-    let applied = send(&client, &declared, &asked).await?;
     if let Some(update) = &cluster {
         Box::pin(update.finish(&client)).await;
     }

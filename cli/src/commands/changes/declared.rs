@@ -13,7 +13,7 @@ use super::prune::ApplySet;
 use crate::commands::client;
 use crate::files::{self, Reading};
 use crate::global::Global;
-use crate::report::{self, Failure};
+use crate::report::Failure;
 
 /// Spec files and directories.
 #[derive(Args)]
@@ -61,6 +61,8 @@ pub(super) struct Submission {
     pub(super) asked: pb::ApplyObjectsRequest,
     pub(super) client: Client,
     pub(super) cluster: Option<ClusterUpdate>,
+    /// The plan with which the leader has expanded a cluster's file.
+    pub(super) plan: Option<pb::ObjectsPlan>,
 }
 
 impl Files {
@@ -76,27 +78,28 @@ impl Files {
         (asked.apply_set, asked.prune) = (self.set.name(), self.set.prune);
         let client = client(global).await?;
         let cluster = Box::pin(ClusterUpdate::in_request(&asked, &declared.cluster_path, &client)).await?;
-        Ok(Submission { declared, asked, client, cluster })
+        Ok(Submission { declared, asked, client, cluster, plan: None })
     }
 
-    /// A cluster has an apply set of its own, so a removed pool is pruned.
-    async fn expand(&self, file: ClusterFile, global: &Global) -> Result<Submission, Failure> {
+    /// The request has the leader's expansion, so that an apply stores what was planned. A cluster has an apply set of its own, from which
+    /// a removed pool is pruned.
+    async fn expand(&self, mut file: ClusterFile, global: &Global) -> Result<Submission, Failure> {
         if !self.set.name().is_empty() {
             return Err(
                 Failure::usage("a cluster has its own apply set").remedy("leave out --applyset and --prune; pools that you remove from the file are pruned automatically")
             );
         }
         let client = client_of(&file.name, global.host()).await?;
-        let update = ClusterUpdate::new(file, &client).await?;
-        let expansion = update.file.expand()?;
-        expansion.warnings.iter().for_each(|it| report::warn(it));
-        let declared = Declared::in_texts(&[expansion.text], Yaml::Unsaid)?;
+        let conditions = Declared::default().request(self.allow_missing_plugins, self.if_revision);
+        let (text, plan) = file.plan(&client, conditions).await?;
+        let declared = Declared::in_texts(&[text], Yaml::Unsaid)?;
         let mut asked = declared.request(self.allow_missing_plugins, None);
-        (asked.apply_set, asked.prune) = (update.file.apply_set(), true);
-        asked
-            .if_revisions
-            .insert(declared.objects[0].key.path(), self.if_revision.unwrap_or(update.revision));
-        Ok(Submission { declared, asked, client, cluster: Some(update) })
+        asked.apply_set = file.apply_set();
+        asked.prune = true;
+        let planned = plan.objects.iter().filter(|it| it.name == asked.apply_set);
+        asked.if_revisions.extend(planned.map(|it| (it.name.clone(), it.stored_revision)));
+        let cluster = ClusterUpdate::in_request(&asked, &file.path, &client).await?;
+        Ok(Submission { declared, asked, client, cluster, plan: Some(plan) })
     }
 }
 

@@ -60,6 +60,7 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
         "pruneObjects": prune::object_names(pruned),
         "pruneDataLoss": Value::from_iter(pruned_data.map(|it| json!({"name": it.name, "dataLoss": it.data_loss}))),
         "takeovers": takeovers::items(&plan.takeovers),
+        "needs": Value::from_iter(plan.needs.iter().map(|it| json!({"code": it.code, "reason": it.reason, "metBy": it.met_by}))),
         "fields": Value::from_iter(groups.fields.iter().map(fields::as_json)),
     });
     if output::object(global.output, "Plan", value)? {
@@ -97,6 +98,9 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
             None => format!("{}: Prune it, and delete what it has created", it.name),
         })?;
         objects::print_data_loss(&it.data_loss)?;
+    }
+    for need in plan.needs.iter().filter(|it| it.met_by == "user") {
+        output::line(&escape::line(&format!("`apply` asks for confirmation: {}", need.reason)))?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use api::{Client, PlanFile, proto as pb};
 use clap::Args;
+use cluster_ops::managers::requests;
 use cluster_ops::spec::update::ClusterUpdate;
 
 use super::request::{Consent, apply};
@@ -37,10 +38,6 @@ pub(crate) struct Out {
 }
 
 impl Out {
-    pub(super) fn is_set(&self) -> bool {
-        self.out.is_some()
-    }
-
     /// Whether the plan is printed as it would be kept, and nothing else is.
     pub(super) fn is_all(&self) -> bool {
         self.out.as_deref() == Some(Path::new("-"))
@@ -105,11 +102,12 @@ pub(super) async fn commit(
     }
     request.note = consent.note;
     request.allow_data_loss = consent.allow_data_loss;
-    let cluster = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await?;
-    if let Some(update) = &cluster {
-        // The managers refuse a plan of another revision, so nothing is prepared for it.
-        if request.if_revisions.get(&update.file.apply_set()) == Some(&update.revision) {
-            request.confirm = Box::pin(update.prepare(&client, consent.yes)).await?;
+    let mut cluster = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await?;
+    if let Some(update) = &mut cluster {
+        match requests::plan(&client, &request).await {
+            // The apply explains why the plan is out of date.
+            Err(error) if error.code == api::Code::Conflict => {}
+            plan => Box::pin(update.prepare(&client, &plan?.needs, &mut request, consent.yes)).await?,
         }
     }
     let applied = apply(&client, &request).await?;

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use blueprint::{Blueprint, Features};
+use builtin::{GENERIC, blueprint_of};
 use clap::{Args, ValueEnum};
 use cluster_ops::spec::declared::Declared;
 use cluster_ops::spec::offers::Offers;
-use cluster_ops::spec::providers::{GENERIC, blueprint_of};
 use cluster_ops::spec::settings::options_in_environment;
 use model::draft::Yaml;
 use model::objects::cluster::check_name;

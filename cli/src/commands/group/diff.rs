@@ -7,7 +7,7 @@ use api::fields::{Difference, Lists, differences};
 use api::{Client, Code, proto as pb, yaml};
 use clap::Args;
 use cluster_ops::spec::declared::Declared;
-use cluster_ops::spec::update::{ClusterUpdate, client_of};
+use cluster_ops::spec::update::client_of;
 use kit::escape;
 use model::draft::Yaml;
 use model::{ObjectKey, Revision};
@@ -133,10 +133,10 @@ async fn with_files(args: &DiffArgs, global: &Global) -> Result<Vec<Pair>, Failu
         let (file, mut declared) = (text.0.clone(), Declared::in_texts(&[text], args.reading.version())?);
         let client = match declared.cluster()? {
             None => client(global).await?,
-            Some(cluster) => {
+            Some(mut cluster) => {
                 let client = client_of(&cluster.name, global.host()).await?;
-                let expansion = Box::pin(ClusterUpdate::new(cluster, &client)).await?.file.expand()?;
-                declared = Declared::in_texts(&[expansion.text], Yaml::Unsaid)?;
+                let text = Box::pin(cluster.expand_at(&client)).await?;
+                declared = Declared::in_texts(&[text], Yaml::Unsaid)?;
                 client
             }
         };

@@ -44,6 +44,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-raft",
             "infrakit-spi",
             "infrakit-api",
+            "infrakit-http",
+            "infrakit-cluster-expand",
             "infrakit-autoscale",
             "infrakit-diagnosis",
             "infrakit-web",

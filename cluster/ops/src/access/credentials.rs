@@ -53,13 +53,17 @@ pub async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), 
     Ok(())
 }
 
-/// Gives the cluster the access key, if it needs one and this machine has one.
-pub async fn store_access_key(client: &Client, spec: Option<&Backups>) -> Result<(), Failure> {
-    let key =
-        access_key().ok().filter(|_| spec.is_some_and(|it| matches!(it.to, BackupLocation::Bucket { .. })));
-    for (name, value) in Backups::ACCESS_KEY_SECRETS.into_iter().zip(key.into_iter().flatten()) {
-        let request =
-            pb::SetSecretRequest { request_id: request_id(), name: name.to_owned(), value: value.into() };
+/// The secrets with the access key, if the storage needs one and this machine has one.
+pub(crate) fn secrets_for(spec: Option<&Backups>) -> impl Iterator<Item = (String, Vec<u8>)> {
+    let has_bucket = spec.is_some_and(|it| matches!(it.to, BackupLocation::Bucket { .. }));
+    let values = access_key().ok().filter(|_| has_bucket).into_iter().flatten().map(String::into_bytes);
+    Backups::ACCESS_KEY_SECRETS.into_iter().map(str::to_owned).zip(values)
+}
+
+/// Gives the cluster [those secrets](secrets_for).
+pub(crate) async fn store_access_key(client: &Client, spec: Option<&Backups>) -> Result<(), Failure> {
+    for (name, value) in secrets_for(spec) {
+        let request = pb::SetSecretRequest { request_id: request_id(), name, value };
         client.call(async |it| it.secrets().set(request.clone()).await).await?;
     }
     Ok(())

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use blueprint::{Blueprint, CONTROL_PLANE, Cluster, PluginSettings, group_name};
+use builtin::{GENERIC, blueprint_of, unsupported_fields};
 use cluster_expand::{ExistingGroup, Input};
 use model::objects::ObjectSpec;
 use serde_json::Value;
 
-use super::providers::{GENERIC, blueprint_of};
 use crate::failure::Failure;
 use crate::plugins::served;
 use crate::{exit, wording};
@@ -89,6 +89,16 @@ impl ClusterFile {
         invalid(&self.path, what.as_ref())
     }
 
+    /// Names the file on each line of an error about its content.
+    pub(super) fn placed(&self, error: api::Error) -> Failure {
+        if !matches!(error.code, api::Code::Invalid | api::Code::PluginRefused) {
+            return error.into();
+        }
+        let lines = error.what.lines().map(|line| kit::escape::line(&format!("{}: {line}", self.path)));
+        let what = Vec::from_iter(lines).join("\n");
+        Failure { what, ..error.into() }
+    }
+
     /// An error of a check that involves the provider.
     pub fn refused(&self, error: spi::Error) -> Failure {
         match error.class {
@@ -118,60 +128,4 @@ impl ClusterFile {
         };
         std::path::absolute(&path).unwrap_or(path)
     }
-}
-
-/// An ignored field would mislead, above all `Access.From` without a firewall.
-fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<String> {
-    const RAW: &str = "remove it, and use the plugin's own Properties";
-    const OWN_FIREWALL: &str = "remove it, and use your own firewall";
-    let (has, Cluster { provider, access, .. }) = (blueprint.features(), cluster);
-    let (plugin, mut problems) = (provider.plugin.lookup(), Vec::new());
-    // A field with an example is required.
-    let mut check =
-        |path: &str, is_set: bool, is_optional: bool, example: Option<&str>, remedy: &str| match example {
-            Some(example) if !is_set => {
-                problems.push(format!("{path}: `{plugin}` needs this field, such as {example}"))
-            }
-            None if is_set && !is_optional => {
-                problems.push(format!("{path}: `{plugin}` does not support this field; {remedy}"));
-            }
-            _ => {}
-        };
-    let host = "[{name: a, address: 192.0.2.1, host_key: …}]";
-    check("Provider.Location", provider.location.is_some(), false, has.location, RAW);
-    check("Provider.Hosts", !provider.hosts.is_empty(), false, has.hosts.then_some(host), "remove it");
-    check(
-        "Access.From",
-        !access.from.is_empty(),
-        has.limits_sources(),
-        has.requires_sources().then_some("[203.0.113.0/24]"),
-        OWN_FIREWALL,
-    );
-    check("Access.PublicPorts", !access.public_ports.is_empty(), has.firewall, None, OWN_FIREWALL);
-    check("ControlPlane.LoadBalancer", cluster.has_load_balancer, has.load_balancer, None, "remove it");
-    check(
-        "Kubernetes.CloudController",
-        cluster.cloud_controller == Some(true),
-        has.cloud_controller,
-        None,
-        "remove it",
-    );
-    for pool in cluster.pools() {
-        check(
-            &pool.path("Type"),
-            pool.machine_type.is_some(),
-            false,
-            has.machine_types.first().copied(),
-            RAW,
-        );
-        check(&pool.path("Image"), pool.image.is_some(), has.image.is_some(), None, RAW);
-        check(&pool.path("Spot"), pool.is_spot, has.spot, None, RAW);
-    }
-    if let Some(kind) = builtin::kind(plugin) {
-        for key in provider.options.keys().chain(provider.files.keys()).filter(|it| !kind.takes(it)) {
-            let known = Vec::from_iter(kind.options.iter().map(|it| it.key)).join(", ");
-            problems.push(format!("Provider: `{plugin}` has no option `{key}`; its options are {known}"));
-        }
-    }
-    problems
 }

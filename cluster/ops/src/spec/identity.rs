@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use builtin::variables_of;
 use spi::Setup;
 
 use super::file::ClusterFile;
-use super::providers::variables_of;
 use super::resolve::temporary_directory;
 use super::settings::options_of;
 

@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster_expand::manifests;
 use kit::packed_manifest;
 use model::draft::manifest::{self, BUILD_KUSTOMIZATION, MAX_BYTES};
 use model::text::{Piece, Text};
@@ -120,11 +121,6 @@ fn read_packed(path: &Path) -> Result<Value, ReadError> {
     })
 }
 
-/// An add-on's `Manifest`, in any letter case.
-fn manifest_of(add_on: &Value) -> Option<&Value> {
-    Some(add_on.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case("Manifest"))?.1)
-}
-
 /// Whether it is a result of [`read_packed`].
 fn is_packed(manifest: &Value) -> bool {
     manifest.get(0).unwrap_or(manifest).as_str().is_some_and(|it| it.starts_with(packed_manifest::PREFIX))
@@ -134,8 +130,9 @@ impl ClusterFile {
     /// The add-ons with a path, and those paths as they were written.
     pub fn local_add_ons(&self) -> Vec<(String, String)> {
         let all = self.cluster.add_ons.as_object().into_iter().flatten();
-        let paths = all.filter_map(|(name, it)| {
-            Some((name, manifest_of(it)?.as_str().filter(|it| packed_manifest::is_path(it))?))
+        let paths = all.filter_map(|(name, _)| {
+            let text = manifests::written(&self.cluster, name)?.as_str()?;
+            packed_manifest::is_path(text).then_some((name, text))
         });
         paths.map(|(name, path)| (name.clone(), path.to_owned())).collect()
     }
@@ -200,10 +197,9 @@ impl ClusterFile {
 
     /// For a restore: takes the manifests that this machine lacks from the flavor properties of the backup's control plane.
     pub fn take_missing_manifests(&mut self, flavor: &Opaque) {
-        let parts: Vec<Value> = serde_json::from_str(flavor.as_json()).unwrap_or_default();
+        let stored = manifests::stored(flavor);
         for (name, written) in self.local_add_ons() {
-            let stored = parts.iter().find_map(|it| manifest_of(&it["Properties"]["AddOns"][&name]));
-            let Some(packed) = stored.filter(|it| is_packed(it)) else { continue };
+            let Some(packed) = stored.get(&name).filter(|it| is_packed(it)) else { continue };
             if !self.manifest_path(&name, &written).is_ok_and(|it| it.exists()) {
                 console::warn(&format!(
                     "{written} was not found, so the add-on `{name}` gets its manifest from the backup"

@@ -25,15 +25,7 @@ impl Origin<'_> {
             let (place, path) = self.spots[usize::from(self.is_flavor)].of_property(path);
             return format!("{}:{place}: {path}", self.file);
         };
-        let field = match (self.is_flavor, path.split_once(".Properties.")) {
-            (false, _) if path.is_empty() => "the provider's settings".to_owned(),
-            (false, _) => format!("the provider's setting {path}"),
-            (true, Some((_, field))) => match field.strip_prefix("EngineLabels") {
-                Some(label) => format!("Labels{label}"),
-                None => field.to_owned(),
-            },
-            (true, None) => "the settings".to_owned(),
-        };
+        let field = manager::cluster_file::field_of_property(self.is_flavor, path);
         format!("{file}: {field} of `{}`", self.group)
     }
 

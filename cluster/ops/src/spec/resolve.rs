@@ -1,11 +1,12 @@
-//! Gathers what the expansion of a cluster needs from this machine and from the provider, and renders the result.
+//! Expands a cluster on this machine, for its creation and its restore. The leader expands a running cluster.
 
 use cluster_expand::Error;
 use cluster_expand::resolved::{self, SSH_KEY};
+use manager::cluster_file;
 
 use super::file::ClusterFile;
 use super::origin::RENDERED_SUFFIX;
-use crate::exit;
+use crate::console;
 use crate::failure::Failure;
 
 pub struct RenderedCluster {
@@ -31,16 +32,13 @@ impl ClusterFile {
         let mut variables = self.plugin.variables.clone();
         variables.retain(|name| self.variable(name).is_some());
         resolved::add_defaults(&mut self.cluster, key, &variables);
-        if !resolved::has_known_layout(&self.cluster) {
-            return Err(Failure::new(format!(
-                "a later release of InfraKit has created cluster `{}`",
-                self.name
-            ))
-            .remedy("upgrade `infrakit` on this machine; nothing was changed")
-            .exit(exit::CONFLICT));
-        }
-        self.resolve_release(is_new).await?;
-        resolved::select_layout(&mut self.cluster, self.blueprint.features(), is_new);
+        let features = self.blueprint.features();
+        let warnings = cluster_file::resolve_versions(&self.name, &mut self.cluster, features, is_new).await;
+        warnings.map_err(|error| self.placed(error))?.iter().for_each(|it| console::warn(it));
+        self.resolve_with_provider().await
+    }
+
+    pub(super) async fn resolve_with_provider(&mut self) -> Result<(), Failure> {
         let directory = temporary_directory()?;
         let setup = self.local_setup(directory.path())?;
         let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;
@@ -66,24 +64,17 @@ impl ClusterFile {
         let layout = self.blueprint.layout(&self.name, &self.cluster).map_err(|error| self.refused(error))?;
         let today = jiff::Timestamp::now().strftime("%F").to_string();
         let expansion = input.expand(layout, &today).map_err(|error| self.not_expandable(error))?;
-        let documents = expansion.documents.iter().map(|it| format!("{}\n", api::yaml::write(it).trim_end()));
-        let text = Vec::from_iter(documents).join("---\n");
         Ok(RenderedCluster {
-            text: (format!("{}{RENDERED_SUFFIX}", self.path), text.into_bytes()),
+            text: self.rendered(cluster_file::to_yaml(&expansion)),
             warnings: expansion.warnings,
         })
     }
 
+    pub(super) fn rendered(&self, yaml: String) -> (String, Vec<u8>) {
+        (format!("{}{RENDERED_SUFFIX}", self.path), yaml.into_bytes())
+    }
+
     fn not_expandable(&self, error: Error) -> Failure {
-        match error {
-            Error::InvalidPolicies(problems) => {
-                let lines = problems.iter().map(|problem| kit::escape::line(&problem.to_string()));
-                self.invalid(Vec::from_iter(lines).join(&format!("\n{}: ", self.path)))
-            }
-            Error::NoFirewall { .. } => self
-                .invalid(error.to_string())
-                .remedy("add `Hardened: true`, or remove the field; nothing was changed"),
-            _ => self.invalid(error.to_string()),
-        }
+        self.placed(cluster_file::not_expandable(error))
     }
 }

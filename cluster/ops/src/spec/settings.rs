@@ -5,12 +5,12 @@ use std::path::Path;
 
 use agent::boot::manager::update_script;
 use api::{Client, proto as pb};
+use builtin::{blueprint_of, variables_of};
 use cluster_expand::plugin::secret_name;
 use serde_json::json;
 use spi::{KindOption, Setup};
 
 use super::file::ClusterFile;
-use super::providers::{blueprint_of, variables_of};
 use crate::failure::Failure;
 use crate::managers::contexts::write_privately;
 use crate::managers::members;
@@ -127,6 +127,14 @@ impl PluginCredentials {
     /// the others from getting what they need to replace it.
     pub async fn distribute(&self, file: &ClusterFile, client: &Client) -> Result<Vec<String>, Failure> {
         self.store(client).await?;
+        self.send_to_managers(file, client).await
+    }
+
+    pub(super) async fn send_to_managers(
+        &self,
+        file: &ClusterFile,
+        client: &Client,
+    ) -> Result<Vec<String>, Failure> {
         let (logins, script, mut missed) =
             (file.logins(), update_script(&self.variables, &self.files), Vec::new());
         for machine in members::of_group(client, &file.control_plane()).await? {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use api::literals::{hide_in_message, masks_in};
+use api::literals::hide_in_message;
 use api::{Client, Code, proto as pb};
 use blueprint::Cluster;
 use cluster_backup::local::Durability;
 use cluster_expand::resolved::{self, SSH_KEY};
-use cluster_expand::{ExistingGroup, release};
 use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_change, is_cluster};
 
 use super::file::ClusterFile;
 use super::host_firewall;
+use super::pending::Pending;
 use super::settings::PluginCredentials;
 use crate::access::credentials::{self, lost_with_machine};
 use crate::access::home::Record;
@@ -19,7 +19,7 @@ use crate::console::{self, confirm};
 use crate::exit;
 use crate::failure::Failure;
 use crate::managers::connect::{client, named_host};
-use crate::managers::members;
+use crate::managers::{feature_level, members, requests};
 
 /// The cluster as its managers store it, and its revision.
 pub async fn stored(client: &Client, name: &str) -> Result<(ClusterFile, u64), Failure> {
@@ -67,160 +67,112 @@ pub async fn client_of(name: &str, host: Option<&str>) -> Result<Client, Failure
     client(Some(&host)).await
 }
 
-/// The managers' own check, before the provider is called or anything is prepared.
-fn requirements(file: &ClusterFile, old: &Cluster) -> Result<BTreeSet<Requirement>, Failure> {
-    let mut old = old.clone();
-    // Only the managers can compare an option in which they hide a password.
-    for (key, stored) in &mut old.provider.options {
-        if let Some(own) =
-            file.cluster.provider.options.get(key).filter(|_| masks_in(stored).next().is_some())
-        {
-            stored.clone_from(own);
-        }
-    }
-    check_change(&old, &file.cluster).map_err(|it| {
-        file.invalid(hide_in_message(&it.to_string())).remedy(
+/// For a restore: gives the file the values that were resolved for the backup's cluster, and checks that it can follow that cluster.
+pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
+    resolved::inherit(&mut file.cluster, &old.cluster, file.blueprint.features());
+    check_change(&old.cluster, &file.cluster).map(drop).map_err(|error| {
+        file.invalid(hide_in_message(&error.to_string())).remedy(
             "set the field back to its old value, or create a cluster with another name; nothing was changed",
         )
     })
 }
 
-/// Gives the file the values that were resolved for the stored cluster, and checks that it can follow that cluster.
-pub fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
-    file.cluster.resolved = old.cluster.resolved.clone();
-    // An unknown layout stays, and is refused later.
-    if file.cluster.asks_for_hardening && resolved::has_known_layout(&old.cluster) {
-        resolved::harden(&mut file.cluster, file.blueprint.features());
-    }
-    release::note_change(&old.cluster, &mut file.cluster);
-    requirements(file, &old.cluster).map(drop)
+pub fn warn_of_lost_sources(new: &Cluster, old: &Cluster) {
+    manager::cluster_file::lost_sources(new, old).iter().for_each(|it| console::warn(it));
 }
 
 impl ClusterFile {
-    /// What stops working when a cluster gets its first firewall.
-    fn access_changes_of_hardening(&self) -> Vec<&'static str> {
-        let has = self.blueprint.features();
-        let changes = [
-            (
-                self.cluster.access.from.is_empty(),
-                "Access.From is empty, so the APIs will be reachable only through SSH; add your address, or run `infrakit cluster login FILE` again afterwards",
-            ),
-            (has.firewall, "the new firewall closes every published port that is not in Access.PublicPorts"),
-        ];
-        changes.into_iter().filter(|(applies, _)| *applies && !has.network).map(|(_, text)| text).collect()
+    /// Sends the file to the leader, with what only this machine has. Returns the expansion and its plan.
+    ///
+    /// `request` has the caller's conditions. Its `cluster_inputs` may set `only_expand`.
+    pub async fn plan(
+        &mut self,
+        client: &Client,
+        mut request: pb::ApplyObjectsRequest,
+    ) -> Result<((String, Vec<u8>), pb::ObjectsPlan), Failure> {
+        let (old, _) = stored(client, &self.name).await?;
+        feature_level::require_for_clusters(client).await?;
+        self.read_manifests()?;
+        let spec = pb::ObjectSpec {
+            name: self.apply_set(),
+            properties: self.properties.to_string(),
+            ..Default::default()
+        };
+        request.objects = vec![spec];
+        let inputs = request.cluster_inputs.get_or_insert_default();
+        inputs.manifests =
+            self.packed_manifests.iter().map(|(name, it)| (name.clone(), it.to_string())).collect();
+        inputs.ssh_keys = match self.authorized_keys() {
+            // A pipeline may lack the users' key files.
+            Err(_) if self.cluster.access.ssh_keys == old.cluster.access.ssh_keys => String::new(),
+            keys => keys?,
+        };
+        let mut plan = requests::plan(client, &request).await;
+        // The managers' credentials may not allow a lookup, as with the role of a cluster on AWS that 0.5.0 has created.
+        if plan.as_ref().is_err_and(|error| error.code == Code::PluginUnavailable) {
+            resolved::inherit(&mut self.cluster, &old.cluster, self.blueprint.features());
+            let known = self.cluster.resolved.len();
+            self.resolve_with_provider().await?;
+            if self.cluster.resolved.len() > known {
+                request.cluster_inputs.get_or_insert_default().resolved =
+                    self.cluster.resolved.clone().into_iter().collect();
+                plan = requests::plan(client, &request).await;
+            }
+        }
+        let mut plan = plan.map_err(|error| self.placed(error))?;
+        Ok((self.rendered(std::mem::take(&mut plan.rendered)), plan))
+    }
+
+    /// What the leader expands the file to.
+    pub async fn expand_at(&mut self, client: &Client) -> Result<(String, Vec<u8>), Failure> {
+        let inputs = pb::ClusterInputs { only_expand: true, ..Default::default() };
+        let request = pb::ApplyObjectsRequest { cluster_inputs: Some(inputs), ..Default::default() };
+        Ok(self.plan(client, request).await?.0)
     }
 }
 
-pub fn warn_of_lost_sources(new: &Cluster, old: &Cluster) {
-    for lost in old.access.from.iter().filter(|old| !new.access.from.iter().any(|it| it.contains(*old))) {
-        console::warn(&format!(
-            "Access.From no longer includes {lost}, which loses its access; if that locks you out, correct the file and run `infrakit cluster login FILE --update-firewall`"
-        ));
-    }
-}
-
+/// The client's part of applying a cluster that the managers already store.
 pub struct ClusterUpdate {
+    /// With the values in `Resolved`.
     pub file: ClusterFile,
-    pub revision: u64,
-    /// The managers' plugin has to get the new list.
-    pub changes_hosts: bool,
-    old: Cluster,
+    /// The managers' plugins have been given the hosts.
+    has_sent_hosts: bool,
 }
 
 impl ClusterUpdate {
-    /// The update to a file that has not been expanded yet.
-    pub async fn new(mut file: ClusterFile, client: &Client) -> Result<Self, Failure> {
-        let (old, revision) = stored(client, &file.name).await?;
-        inherit(&mut file, &old)?;
-        for group in old.cluster.images.keys() {
-            let request = api::proto::GroupRequest { group: group.to_string(), ..Default::default() };
-            let spec = client.call(async |it| it.groups().inspect(request.clone()).await).await?;
-            let instance_properties = api::spec_from(Some(spec))?.template.instance.properties;
-            let status = diagnosis::reads::group(client, group.as_str()).await?;
-            let is_proven = status
-                .slots
-                .iter()
-                .any(|it| it.state == "Ready" && it.template_revision == status.target_revision);
-            file.existing_groups.insert(group.to_string(), ExistingGroup { instance_properties, is_proven });
-        }
-        let has_same_keys = file.has_keys(old.cluster.resolved.get(SSH_KEY)).ok();
-        if has_same_keys != Some(true) && file.cluster.access.ssh_keys != old.cluster.access.ssh_keys {
-            file.cluster.resolved.remove(SSH_KEY);
-        } else if has_same_keys == Some(false) {
-            console::warn(
-                "the key file in Access.SSHKey differs from the cluster's key, and is ignored; to change the key, set Access.SSHKey to another path",
-            );
-        }
-        let mut update = Self::checked(file, old, revision, client).await?;
-        update.file.resolve().await?;
-        Ok(update)
-    }
-
-    /// The update in a request with an expanded cluster, as from a saved plan. `path` names the request's file.
+    /// The update in a request with an expanded cluster. `path` names the file that the request comes from.
     pub async fn in_request(
         request: &pb::ApplyObjectsRequest,
         path: &str,
         client: &Client,
     ) -> Result<Option<Self>, Failure> {
         let names_cluster =
-            |it: &&pb::ObjectSpec| model::objects::key(&it.name).is_ok_and(|it| is_cluster(&it));
+            |spec: &&pb::ObjectSpec| model::objects::key(&spec.name).is_ok_and(|key| is_cluster(&key));
         let Some(spec) = request.objects.iter().find(names_cluster) else { return Ok(None) };
         let file = ClusterFile::new(path, &api::object_spec_from(spec)?)?;
-        let (old, revision) = match stored(client, &file.name).await {
+        match stored(client, &file.name).await {
             Err(failure) if failure.exit == exit::NOT_FOUND => return Ok(None),
             found => found?,
         };
-        requirements(&file, &old.cluster)?;
-        Self::checked(file, old, revision, client).await.map(Some)
+        feature_level::require_for_clusters(client).await?;
+        Ok(Some(Self { file, has_sent_hosts: false }))
     }
 
-    async fn checked(
-        file: ClusterFile,
-        old: ClusterFile,
-        revision: u64,
+    /// Meets the needs of the plan, and adds the confirmations and the secrets to `request`.
+    pub async fn prepare(
+        &mut self,
         client: &Client,
-    ) -> Result<Self, Failure> {
-        warn_of_lost_sources(&file.cluster, &old.cluster);
-        if file.cluster.asks_for_hardening && !old.cluster.is_hardened() {
-            let items = String::from_iter(file.cluster.hardening().iter().map(|it| format!("\n  * {it}")));
-            console::note(&format!("Hardened: this cannot be undone. Afterwards:{items}"));
-            file.access_changes_of_hardening().iter().for_each(|it| console::warn(it));
+        needs: &[pb::Need],
+        request: &mut pb::ApplyObjectsRequest,
+        yes: bool,
+    ) -> Result<(), Failure> {
+        let name = &self.file.name;
+        let mut required =
+            BTreeSet::from_iter(needs.iter().filter_map(|it| Requirement::from_code(&it.code)));
+        // The managers may have the access key of another bucket, and the saved backup key may be on another machine.
+        if required.contains(&Requirement::BackupStorageChecked) {
+            required.extend([Requirement::AccessKeyStored, Requirement::BackupKeySaved]);
         }
-        let changes_nodes =
-            !old.cluster.has_host_firewall() || file.cluster.provider.range != old.cluster.provider.range;
-        if file.cluster.has_host_firewall() && changes_nodes {
-            host_firewall::check_members_are_nodes(&file, &old.cluster.groups, client).await?;
-        }
-        let changes_hosts = file.plugin.files != old.plugin.files;
-        for group in old.cluster.groups.iter().filter(|_| changes_hosts) {
-            let members = members::of_group(client, group.as_str()).await?;
-            if let Some(member) = members.iter().find(|it| file.blueprint.login(&file.cluster, it).is_none())
-            {
-                let failure = file.invalid(format!(
-                    "Provider.Hosts: the host of the member `{}` is missing from the list",
-                    member.id
-                ));
-                return Err(failure.remedy("replace or destroy that member first; nothing was changed"));
-            }
-        }
-        Ok(Self { file, revision, changes_hosts, old: old.cluster })
-    }
-
-    async fn has_newer_hosts(&self, client: &Client) -> Result<bool, Failure> {
-        if self.file.plugin.files.is_empty() {
-            return Ok(false);
-        }
-        let applied = diagnosis::reads::object(client, &self.file.apply_set(), true).await?.committed_at_ms;
-        let secrets =
-            client.call(async |it| it.secrets().list(pb::ListSecretsRequest {}).await).await?.secrets;
-        Ok(secrets.iter().any(|it| it.name.starts_with("cluster.file.") && it.set_ms > applied))
-    }
-
-    /// Meets the change's requirements. Call it after the plan has succeeded. Returns the field `confirm` of the request.
-    pub async fn prepare(&self, client: &Client, yes: bool) -> Result<Vec<String>, Failure> {
-        let ClusterFile { name, cluster, .. } = &self.file;
-        let required = requirements(&self.file, &self.old)?;
-        let backups = cluster.backups.as_ref();
         // Consents and checks come first in this order, so a refusal leaves the cluster as it is.
         for requirement in &required {
             match requirement {
@@ -229,31 +181,47 @@ impl ClusterUpdate {
                         .await?;
                 }
                 Requirement::SshKeyChecked => self.adopt_ssh_key()?,
-                // That restarts the plugins, so it is done last.
-                Requirement::HostsDistributed => {}
+                Requirement::BackupStorageChecked => self.check_backup_storage(client).await?,
+                Requirement::AccessKeyStored => {
+                    request.secrets.extend(credentials::secrets_for(self.file.cluster.backups.as_ref()))
+                }
+                Requirement::BackupKeySaved => console::note(&credentials::save_key(client, name).await?),
                 // A refused change must leave the rules as they are, so the machines get them afterwards.
                 Requirement::FirewallUpdated => host_firewall::mark_pending(client).await?,
-                Requirement::BackupStorageChecked => self.check_backup_storage(client).await?,
-                Requirement::AccessKeyStored => credentials::store_access_key(client, backups).await?,
-                Requirement::BackupKeySaved => console::note(&credentials::save_key(client, name).await?),
+                // That restarts the plugins, so it is done last.
+                Requirement::HostsDistributed => {}
             }
         }
         self.file.prepare().await?;
-        // An apply that failed after this step has left its hosts on the managers.
-        if self.changes_hosts || self.has_newer_hosts(client).await? {
-            let hosts = PluginCredentials { files: self.file.plugin.files.clone(), ..Default::default() };
-            for missed in hosts.distribute(&self.file, client).await? {
-                console::warn(&format!(
-                    "{missed}; that manager uses the old Provider.Hosts until you run `infrakit cluster update-credentials`"
-                ));
-            }
+        if required.contains(&Requirement::HostsDistributed) {
+            Pending::HOSTS.set(client).await?;
+        }
+        if !self.file.plugin.files.is_empty() && Pending::HOSTS.is_set(client).await? {
+            self.send_hosts(client).await?;
         }
         let confirmed = required.into_iter().filter(|it| it.confirmed_by() != ConfirmedBy::State);
-        Ok(confirmed.map(|it| it.code().to_owned()).collect())
+        request.confirm = confirmed.map(|it| it.code().to_owned()).collect();
+        Ok(())
+    }
+
+    /// This comes before the change is stored, so that no plugin takes a host that the stored cluster no longer has.
+    async fn send_hosts(&mut self, client: &Client) -> Result<(), Failure> {
+        let hosts = PluginCredentials { files: self.file.plugin.files.clone(), ..Default::default() };
+        for missed in hosts.send_to_managers(&self.file, client).await? {
+            console::warn(&format!(
+                "{missed}; that manager uses the old Provider.Hosts until you run `infrakit cluster update-credentials`"
+            ));
+        }
+        self.has_sent_hosts = true;
+        Ok(())
     }
 
     /// Call it after the managers have stored the change.
     pub async fn finish(&self, client: &Client) {
+        if self.has_sent_hosts {
+            // After a failure, the next apply only sends the same hosts again.
+            Pending::HOSTS.clear(client).await.ok();
+        }
         host_firewall::complete_pending(&self.file, client).await;
     }
 

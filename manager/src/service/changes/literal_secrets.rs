@@ -1,20 +1,21 @@
 //! Stores a cluster's webhook URLs and the data of its add-ons' Secrets as secrets, and puts references into the specs.
 //!
 //! A secret keeps its value, and a new value gets a new secret. A changed value is therefore a change of the spec, which a plan
-//! shows and `rollout undo` reverts. A plan stores nothing, and works with the new literals.
+//! shows and `rollout undo` reverts. The checks work with the new literals, which become secrets in the log entry of the specs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::Error;
 use api::literals::{self, Literal, LiteralKind, SECRET_PREFIX};
 use model::access::Secret;
+use model::objects::change::ObjectDeclaration;
 use model::objects::cluster::{Cluster, is_cluster};
 use model::secret::{self, SecretName};
 use model::text::{Piece, Text};
 use model::{Actor, Change, RequestId, State};
 use serde_json::Value;
 
-use super::set::ChangeSet;
+use super::set::{self, ChangeSet, Checked};
 use crate::service::Service;
 
 /// A secret is redacted wherever it occurs. A Secret's shorter values include ports, zones and addresses, so they are only masked.
@@ -47,13 +48,16 @@ impl<'a> LiteralSecrets<'a> {
         if self.0.is_empty() {
             return Ok(());
         }
-        set.rewrite_json(|_, json| {
-            let mut spec = parsed(json);
-            let mut is_changed = false;
-            literals::replace(&mut spec, &mut |it| self.reference(it).inspect(|_| is_changed = true));
-            Ok(is_changed.then(|| spec.to_string()))
-        })
+        set.rewrite_json(|_, json| Ok(with_references(json, |literal| self.reference(literal))))
     }
+}
+
+/// `None` if no literal has a reference.
+fn with_references(json: &str, mut reference: impl FnMut(Literal<'_>) -> Option<String>) -> Option<String> {
+    let mut spec = parsed(json);
+    let mut is_changed = false;
+    literals::replace(&mut spec, &mut |literal| reference(literal).inspect(|_| is_changed = true));
+    is_changed.then(|| spec.to_string())
 }
 
 /// A later check refuses what is too large or no JSON.
@@ -65,8 +69,8 @@ pub(super) fn parsed(json: &str) -> Value {
 }
 
 /// The specs of a cluster that is not hardened stay as they are, so that an upgrade changes none.
-pub(super) fn has_hardened_cluster(set: &ChangeSet) -> bool {
-    set.objects.iter().any(|it| is_cluster(&it.spec.key) && it.spec.read(Cluster::read).is_hardened())
+pub(super) fn has_hardened_cluster(objects: &[ObjectDeclaration]) -> bool {
+    objects.iter().any(|it| is_cluster(&it.spec.key) && it.spec.read(Cluster::read).is_hardened())
 }
 
 /// The secrets that no spec refers to, not even in its history.
@@ -89,27 +93,25 @@ fn unused(state: &State) -> Vec<SecretName> {
     Vec::from_iter(names)
 }
 
-impl Service {
-    pub(super) async fn store_literals(&self, set: &ChangeSet, by: &Actor) -> Result<(), Error> {
-        let state = self.read().await?.state;
-        let stored = LiteralSecrets::of(&state);
-        let mut new = BTreeSet::new();
-        for json in set.json_texts() {
-            literals::replace(&mut parsed(json), &mut |it| {
-                if is_for_a_secret(it) && stored.reference(it).is_none() {
-                    new.insert(it.text.to_owned());
-                }
-                None
-            });
-        }
-        for value in new {
-            let name = SecretName::new(format!("{SECRET_PREFIX}{:012x}", rand::random::<u64>() >> 16));
-            let change = Change::SetSecret { name, value: Secret::new(value.into_bytes()) };
-            self.propose(RequestId(rand::random()), by, change).await?;
-        }
-        Ok(())
+/// Moves the literals that are not stored yet into secrets of the change itself.
+pub(super) fn extract_new(change: &mut Checked) -> Result<(), Error> {
+    if !has_hardened_cluster(&change.objects) {
+        return Ok(());
     }
+    let mut names = BTreeMap::new();
+    let random_name = || SecretName::new(format!("{SECRET_PREFIX}{:012x}", rand::random::<u64>() >> 16));
+    set::rewrite_json(&mut change.objects, &mut change.groups, |_, json| {
+        Ok(with_references(json, |literal| {
+            let name = is_for_a_secret(literal)
+                .then(|| names.entry(literal.text.to_owned()).or_insert_with(random_name))?;
+            Some(format!("{}{name}", secret::SCHEME))
+        }))
+    })?;
+    change.secrets.extend(names.into_iter().map(|(value, name)| (name, Secret::new(value.into_bytes()))));
+    Ok(())
+}
 
+impl Service {
     pub(super) async fn remove_unused_literals(&self, by: &Actor) {
         for name in unused(&self.replica.published().state) {
             // The state refuses if a spec uses it meanwhile. After another failure, the next apply tries again.

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use api::{Code, Error, proto as pb};
 use model::command::GroupVersion;
 use model::objects::change::PruneRequest;
+use model::objects::cluster::is_cluster;
 use model::objects::takeover::Renames;
 use model::problem::excerpt;
 use model::{Actor, Answer, GroupId, RequestId, Spec, State};
@@ -15,7 +16,7 @@ use raft::Published;
 use super::imports::Importer;
 use super::literal_secrets::{LiteralSecrets, has_hardened_cluster};
 use super::set::{ChangeSet, Checked};
-use super::{documents, losses, masks, objects, prune, renames, saved, sizes, spelling};
+use super::{documents, literal_secrets, losses, masks, objects, prune, renames, saved, sizes, spelling};
 use crate::budget;
 use crate::service::answers::{is_done, refused};
 use crate::service::{Service, queue};
@@ -45,16 +46,10 @@ impl Service {
     ) -> Result<pb::ObjectsApplied, Error> {
         let state = self.state_for_masks(&set).await?;
         masks::restore(&state, &mut set)?;
-        let stores_literals = has_hardened_cluster(&set);
-        let apply = async {
-            if stores_literals {
-                self.store_literals(&set, by).await?;
-            }
-            LiteralSecrets::of(&self.replica.published().state).refer_in(&mut set)?;
-            self.apply_restored(set, by).await
-        };
-        let applied = Box::pin(apply).await;
-        if stores_literals {
+        LiteralSecrets::of(&self.replica.published().state).refer_in(&mut set)?;
+        let stores_literals = has_hardened_cluster(&set.objects);
+        let applied = Box::pin(self.apply_restored(set, by)).await;
+        if stores_literals && applied.is_ok() {
             self.remove_unused_literals(by).await;
         }
         applied.map_err(masks::hide_in_error)
@@ -93,6 +88,8 @@ impl Service {
             groups: Some(pb::PlanReply { fields, ..groups }),
             pruned: checked.pruned,
             takeovers: Some(checked.takeovers),
+            needs: checked.needs,
+            rendered: String::new(),
         })
     }
 
@@ -138,6 +135,7 @@ impl Service {
         }
         checked.prune.iter_mut().for_each(|it| it.allow_data_loss = allows_data_loss);
         checked.groups.iter_mut().for_each(|it| it.allow_data_loss &= allows_data_loss);
+        literal_secrets::extract_new(&mut checked)?;
         self.store_changes(id, by, checked, if_version).await
     }
 
@@ -165,6 +163,7 @@ impl Service {
         let state = &*stored;
         let allow_missing = set.allows_missing_plugins;
         spelling::conform(state, &mut set, self.about.plugin_schemas)?;
+        let cluster = Box::pin(self.check_cluster(state, &mut set)).await?;
         let keys = prune::select(state, &set);
         let mut groups = set.groups;
         let waits = self.check_groups(state, &mut groups, allow_missing, asks_plugins).await?;
@@ -185,6 +184,8 @@ impl Service {
             objects: set.objects,
             changes: Vec::new(),
             origin: set.origin,
+            secrets: set.secrets,
+            needs: cluster.needs,
             pruned: set.prunes.then(|| prune::describe(state, &keys)),
             prune: (!keys.is_empty()).then_some(PruneRequest { keys, allow_data_loss: true }),
             base: Published {
@@ -216,6 +217,9 @@ impl Service {
             asks_plugins,
         );
         checked.changes = budget::within(previews).await.0.map_err(objects::too_expensive)??;
+        if let Some(at) = checked.objects.iter().position(|it| is_cluster(&it.spec.key)) {
+            checked.changes[at].warnings.extend(cluster.warnings);
+        }
         for (object, change) in
             checked.objects.iter().zip(&checked.changes).filter(|it| !it.1.data_loss.is_empty())
         {

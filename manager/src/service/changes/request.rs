@@ -4,16 +4,20 @@ use std::collections::BTreeSet;
 
 use api::{Code, Error, proto as pb};
 use model::Revision;
+use model::access::Secret;
 use model::command::{Declaration, Origin};
+use model::draft::Draft;
 use model::limits::MAX_NOTE;
 use model::objects::change::ObjectDeclaration;
-use model::objects::cluster::{ConfirmedBy, Requirement, is_cluster};
+use model::objects::cluster::{Backups, ConfirmedBy, Requirement, is_cluster};
 use model::objects::takeover::{Import, Takeover};
 use model::problem::excerpt;
+use model::secret::SecretName;
 
 use super::renames::invalid;
 use super::reviewed::{ReviewedPlan, pruned_specs};
 use super::set::ChangeSet;
+use crate::service::secret::checked_value;
 
 impl ChangeSet {
     pub(crate) fn of(request: impl Into<pb::ApplyObjectsRequest>) -> Result<Self, Error> {
@@ -29,6 +33,7 @@ impl ChangeSet {
         Ok(Self {
             origin: checked_origin(request.note, request.apply_set)?,
             request_id: Some(api::request_id(&commit.request_id)?),
+            secrets: request.secrets.into_iter().map(secret).collect::<Result<_, _>>()?,
             takeovers: request.takeovers.into_iter().map(takeover).collect::<Result<_, _>>()?,
             groups: commit.items.into_iter().map(group_declaration).collect::<Result<_, _>>()?,
             objects,
@@ -48,6 +53,25 @@ impl ChangeSet {
         request.commit.get_or_insert_default().request_id.clear();
         Self::of(request)
     }
+}
+
+/// Replaces the specs of a request with those of a file.
+pub(crate) fn set_specs(request: &mut pb::ApplyObjectsRequest, draft: &Draft) {
+    let item = |spec| pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision: None };
+    request.commit.get_or_insert_default().items = draft.specs.iter().map(item).collect();
+    request.objects = draft.objects.iter().map(api::object_spec).collect();
+    request.takeovers.extend(api::takeovers(&draft.takeovers));
+}
+
+/// Only a secret that a plan can need is accepted, because others may belong to a flavor.
+fn secret((name, value): (String, Vec<u8>)) -> Result<(SecretName, Secret), Error> {
+    if !Backups::ACCESS_KEY_SECRETS.contains(&name.as_str()) {
+        return Err(Error::new(Code::Invalid, format!("no plan needs the secret `{}`", excerpt(&name)))
+            .remedy("store it with `infrakit secret set`; nothing was changed"));
+    }
+    let name = SecretName::new(name);
+    let value = checked_value(&name, value)?;
+    Ok((name, value))
 }
 
 /// The pipeline checks the size of the properties, after it has rewritten them.

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::{Error, proto as pb};
+use model::access::Secret;
 use model::command::{Declaration, GroupVersion, Origin};
 use model::objects::change::{ObjectDeclaration, PruneRequest};
 use model::objects::cluster::{Requirement, is_cluster};
 use model::objects::takeover::{Renames, Takeover};
+use model::secret::SecretName;
 use model::{Change, GroupId, GroupSpec, ObjectKey, Opaque, RequestId, Revision, Spec, State};
 use raft::Published;
 
@@ -31,6 +33,8 @@ pub(crate) struct ChangeSet {
     pub(crate) groups: Vec<Declaration>,
     pub(crate) objects: Vec<ObjectDeclaration>,
     pub(crate) origin: Origin,
+    /// They are stored in the same log entry as the specs.
+    pub(crate) secrets: Vec<(SecretName, Secret)>,
     pub(crate) prunes: bool,
     pub(crate) takeovers: Vec<Takeover>,
     pub(crate) allows_missing_plugins: bool,
@@ -70,22 +74,9 @@ impl ChangeSet {
     /// Passes each of [those texts](Self::json_texts) to `rewrite`, which returns their replacement, if any.
     pub(super) fn rewrite_json(
         &mut self,
-        mut rewrite: impl FnMut(&ObjectKey, &str) -> Result<Option<String>, Error>,
+        rewrite: impl FnMut(&ObjectKey, &str) -> Result<Option<String>, Error>,
     ) -> Result<(), Error> {
-        for ObjectDeclaration { spec, .. } in &mut self.objects {
-            if let Some(json) = rewrite(&spec.key, spec.document.as_json())? {
-                spec.document = Opaque::from_json(json);
-            }
-        }
-        for Declaration { spec: Spec::Group(spec), .. } in &mut self.groups {
-            let key = ObjectKey::group(&spec.id);
-            for part in [&mut spec.template.instance, &mut spec.template.flavor] {
-                if let Some(json) = rewrite(&key, part.properties.as_json())? {
-                    part.properties = Opaque::from_json(json);
-                }
-            }
-        }
-        Ok(())
+        rewrite_json(&mut self.objects, &mut self.groups, rewrite)
     }
 
     /// A plan lists what a change of a cluster requires, and only its apply has to meet that.
@@ -104,6 +95,27 @@ impl ChangeSet {
     }
 }
 
+pub(super) fn rewrite_json(
+    objects: &mut [ObjectDeclaration],
+    groups: &mut [Declaration],
+    mut rewrite: impl FnMut(&ObjectKey, &str) -> Result<Option<String>, Error>,
+) -> Result<(), Error> {
+    for ObjectDeclaration { spec, .. } in objects {
+        if let Some(json) = rewrite(&spec.key, spec.document.as_json())? {
+            spec.document = Opaque::from_json(json);
+        }
+    }
+    for Declaration { spec: Spec::Group(spec), .. } in groups {
+        let key = ObjectKey::group(&spec.id);
+        for part in [&mut spec.template.instance, &mut spec.template.flavor] {
+            if let Some(json) = rewrite(&key, part.properties.as_json())? {
+                part.properties = Opaque::from_json(json);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// A change set that the plugins and the controllers have accepted.
 pub(crate) struct Checked {
     pub(crate) groups: Vec<Declaration>,
@@ -112,6 +124,8 @@ pub(crate) struct Checked {
     pub(super) objects: Vec<ObjectDeclaration>,
     pub(super) changes: Vec<pb::ObjectChange>,
     pub(super) origin: Origin,
+    pub(super) secrets: Vec<(SecretName, Secret)>,
+    pub(super) needs: Vec<pb::Need>,
     pub(super) prune: Option<PruneRequest>,
     pub(super) pruned: Option<pb::PrunePlan>,
     pub(super) renames: Renames,
@@ -142,9 +156,13 @@ impl Checked {
             prune: self.prune.clone(),
             renames: self.renames.clone(),
         }
+        .with_secrets(self.secrets.clone())
     }
 
     pub(super) fn has_only_groups(&self) -> bool {
-        self.objects.is_empty() && self.prune.is_none() && self.takeovers.items.is_empty()
+        self.objects.is_empty()
+            && self.prune.is_none()
+            && self.takeovers.items.is_empty()
+            && self.secrets.is_empty()
     }
 }

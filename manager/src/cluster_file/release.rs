@@ -1,0 +1,147 @@
+//! Resolves `Kubernetes.Version` to a release, with its checksums and its container runtime.
+//!
+//! The results stay in `Resolved` also after the version has changed, so a return to the earlier file gives the earlier machines.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::{Code, Error};
+use cluster_expand::release::{CHECKSUM, RUNC, written_install};
+use futures_util::future::{join_all, try_join_all};
+use http_client::fetch;
+use model::objects::cluster::Cluster;
+use model::versions::{VERSIONS, numbers};
+use serde_json::Value;
+use spi::boot::Architecture;
+
+const DOWNLOAD_SITE: &str = "https://dl.k8s.io/release";
+const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_REPLY_BYTES: usize = 1024;
+
+/// The first word of a small file.
+async fn read_word(site: &str, path: &str) -> Result<String, String> {
+    let reply = fetch::get(&format!("{site}/{path}"), MAX_REPLY_BYTES, TIMEOUT).await;
+    let reply = reply.map_err(|why| format!("cannot read {path}: {why}"))?;
+    if !reply.status().is_success() {
+        return Err(format!("the download site returns {} for {path}", reply.status()));
+    }
+    Ok(String::from_utf8_lossy(reply.body()).split_whitespace().next().unwrap_or_default().to_owned())
+}
+
+async fn newest_release(site: &str, minor: &str) -> Result<String, String> {
+    let path = format!("stable-{minor}.txt");
+    match numbers(&read_word(site, &path).await?)[..] {
+        [major, own, patch] if numbers(minor) == [major, own] => Ok(format!("{major}.{own}.{patch}")),
+        _ => Err(format!("{path} names no release of {minor}")),
+    }
+}
+
+/// The checksums of one architecture's programs.
+async fn checksums(site: &str, release: &str, architecture: &str) -> Result<Vec<(String, String)>, String> {
+    let read = async |program: &str| {
+        let key = format!("{release}/{architecture}/{program}");
+        let path = format!("v{release}/bin/linux/{architecture}/{program}.sha256");
+        let sum = read_word(site, &path).await?;
+        let is_valid = sum.len() == 64 && sum.bytes().all(|it| it.is_ascii_hexdigit());
+        if is_valid { Ok((key, sum)) } else { Err(format!("{path} has no checksum")) }
+    };
+    try_join_all(PROGRAMS.map(read)).await
+}
+
+/// False if the site cannot tell. A mirror may have the programs without their checksums.
+async fn lacks_release(site: &str, release: &str) -> bool {
+    let is_missing = async |architecture: &Architecture| {
+        let url = format!("{site}/v{release}/bin/linux/{}/kubeadm", architecture.as_str());
+        fetch::get(&url, MAX_REPLY_BYTES, TIMEOUT).await.is_ok_and(|it| it.status() == 404)
+    };
+    join_all(Architecture::ALL.iter().map(is_missing)).await.into_iter().all(|it| it)
+}
+
+/// The entries of `Resolved` that have a release.
+fn known_releases(cluster: &Cluster) -> impl Iterator<Item = &String> {
+    let entries = cluster.resolved.iter().filter(|(key, _)| key.starts_with(Cluster::RELEASE));
+    entries.map(|(_, release)| release)
+}
+
+/// A cluster that exists and has never changed its version resolves nothing, because that would replace its machines.
+pub(crate) fn is_release_missing(cluster: &Cluster, is_new: bool) -> bool {
+    let Some(written) = cluster.kubernetes_version() else { return false };
+    let is_resolved = cluster.resolved.contains_key(&format!("{}{written}", Cluster::RELEASE));
+    !is_resolved && (is_new || known_releases(cluster).next().is_some())
+}
+
+fn wrong_version(what: String) -> Error {
+    Error::new(Code::Invalid, format!("Kubernetes.Version: {what}"))
+}
+
+pub(super) async fn resolve(cluster: &mut Cluster, warnings: &mut Vec<String>) -> Result<(), Error> {
+    let written = cluster.kubernetes_version().unwrap_or_default();
+    let key = format!("{}{written}", Cluster::RELEASE);
+    let release = match numbers(written)[..] {
+        [1, minor] => find_release(cluster, &format!("1.{minor}"), warnings).await?,
+        [1, minor, patch] => format!("1.{minor}.{patch}"),
+        _ => {
+            let remedy =
+                format!("write one such as \"{}\"; see `infrakit cluster versions`", VERSIONS.newest().name);
+            return Err(wrong_version(format!("`{}` is not a version", model::problem::excerpt(written)))
+                .remedy(remedy));
+        }
+    };
+    let earlier = known_releases(cluster).find(|known| numbers(known) == numbers(&release)).cloned();
+    if earlier.is_none() {
+        let pins = pins_for(cluster, &release).await?;
+        cluster.resolved.extend(pins);
+    }
+    cluster.resolved.insert(key, earlier.unwrap_or(release));
+    Ok(())
+}
+
+/// A mirror can stand in for the download site if its answers are authentic, and if its URL is no reference to a secret.
+fn download_site(cluster: &Cluster) -> &str {
+    let mirror = written_install(cluster, &cluster.control_plane, "Mirror").and_then(Value::as_str);
+    let is_usable = |url: &&str| url.starts_with("https://") && !url.contains("secret://");
+    mirror.filter(is_usable).unwrap_or(DOWNLOAD_SITE).trim_end_matches('/')
+}
+
+async fn find_release(cluster: &Cluster, minor: &str, warnings: &mut Vec<String>) -> Result<String, Error> {
+    let why = match newest_release(download_site(cluster), minor).await {
+        Ok(release) => return Ok(release),
+        Err(why) => why,
+    };
+    // The cluster may already run a later release than the built-in one.
+    let earlier = known_releases(cluster)
+        .map(String::as_str)
+        .filter(|known| numbers(known).starts_with(&numbers(minor)));
+    let Some(release) = earlier.chain(VERSIONS.newest_release(minor)).max_by_key(|it| numbers(it)) else {
+        return Err(wrong_version(format!("cannot find the newest release of {minor}"))
+            .cause(why)
+            .remedy("write a release, with three numbers; see `infrakit cluster versions`"));
+    };
+    warnings.push(format!(
+        "Kubernetes.Version: {why}; using {release}, the newest release that InfraKit knows; write a later one in full if there is one"
+    ));
+    Ok(release.to_owned())
+}
+
+/// Without checksums, the flavor warns that the machines trust their mirror.
+async fn pins_for(cluster: &Cluster, release: &str) -> Result<BTreeMap<String, String>, Error> {
+    let components = VERSIONS.components(release);
+    let mut entries = BTreeMap::from([
+        (format!("{}{release}", Cluster::CONTAINERD), components.containerd.clone()),
+        (format!("{RUNC}{release}"), components.runc.clone()),
+    ]);
+    let is_built_in = VERSIONS.checksums.contains_key(&format!("{release}/amd64/kubeadm"));
+    if is_built_in || cluster.pools().all(|pool| written_install(cluster, pool, "Checksums").is_some()) {
+        return Ok(entries);
+    }
+    let site = download_site(cluster);
+    let lookups = Vec::from_iter(Architecture::ALL.iter().map(|it| checksums(site, release, it.as_str())));
+    let found = Vec::from_iter(join_all(lookups).await.into_iter().flatten().flatten());
+    if found.is_empty() && lacks_release(site, release).await {
+        return Err(wrong_version(format!("the download site has no release {release}"))
+            .remedy("correct it; see `infrakit cluster versions`"));
+    }
+    entries.extend(found.into_iter().map(|(key, sum)| (format!("{CHECKSUM}{key}"), sum)));
+    Ok(entries)
+}
