@@ -84,6 +84,7 @@ def workers_following(cluster, present, absent):
 
 
 def roll_workers(cluster):
+    check(cluster.workers >= 2, "this trial needs two workers")
     counts = []
     before = cluster.ids(POOL)
     with service(cluster), repeating(lambda: counts.append(running_tasks(cluster)), 0.5):
