@@ -15,9 +15,9 @@ use crate::managers::contexts::{self, write_privately};
 
 const RECORD: &str = "cluster.json";
 
-/// A phase is stored before its first action.
+/// How far the last command has got. Each value is stored before the first action that it permits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Phase {
+pub enum StoredPhase {
     #[default]
     Absent,
     /// A restore has no seed. It destroys the seed of an earlier attempt, or an old control plane whose hosts it needs.
@@ -34,11 +34,28 @@ pub enum Phase {
     Deleting,
 }
 
+impl StoredPhase {
+    /// Whether a restore's seed, if it exists, is certain not to have the state.
+    pub(crate) fn is_before_hand_over(self) -> bool {
+        matches!(self, Self::Fencing | Self::Creating | Self::Seeded)
+    }
+
+    /// Whether the provider has created the seed of the current attempt.
+    pub(crate) fn has_created_seed(self) -> bool {
+        matches!(self, Self::Seeded | Self::HandingOver | Self::Running)
+    }
+
+    /// Whether a command was interrupted, and so may have requested something that the provider does not list yet.
+    pub(crate) fn is_unfinished(self) -> bool {
+        !matches!(self, Self::Absent | Self::Running)
+    }
+}
+
 /// This is a stored format: add only fields that have a default.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    pub phase: Phase,
+    pub phase: StoredPhase,
     /// The ID of the managers' cluster, which its instances have as their owner.
     pub id: String,
     /// The file's properties when the creation began.
@@ -213,9 +230,25 @@ impl Record {
         self.abandoned.iter().any(|it| it == owner)
     }
 
+    /// No manager has run in an unfinished creation, and an unfinished deletion has passed the check before it stopped the managers.
+    pub(crate) fn may_be_protected(&self) -> bool {
+        let is_unfinished =
+            matches!(self.phase, StoredPhase::Creating | StoredPhase::Seeded | StoredPhase::Discarding);
+        !(is_unfinished && self.restores.is_none() || self.phase == StoredPhase::Deleting)
+    }
+
+    /// Whether a restore has found protections that the restored managers do not have yet.
+    pub(crate) fn has_pending_protections(&self) -> bool {
+        !self.protected_objects.is_empty() || !self.protected_members.is_empty()
+    }
+
     /// Stores the record with this phase.
-    pub fn enter(&mut self, name: &str, phase: Phase) -> Result<(), Failure> {
+    pub fn enter(&mut self, name: &str, phase: StoredPhase) -> Result<(), Failure> {
         self.phase = phase;
+        self.save(name)
+    }
+
+    pub fn save(&self, name: &str) -> Result<(), Failure> {
         let directory = directory(name)?;
         create_directory(&directory)?;
         let path = directory.join(RECORD);

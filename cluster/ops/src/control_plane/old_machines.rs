@@ -200,7 +200,7 @@ pub(crate) async fn remove(
             destroyed.push(instance.clone());
         } else if machine.access != Access::Retired {
             steps.waits(&format!("retiring {}", instance.id), "");
-            file.logins().remote(instance, None)?.run(&repair::script(file, "retire")).await?;
+            repair::call(file, instance, "retire").await?;
             console::warn(&format!(
                 "{0} has left the cluster, and still holds {1}; copy that data to where its workloads run now, and then run \
                  `infrakit instance destroy {0} --allow-data-loss`",

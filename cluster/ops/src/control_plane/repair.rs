@@ -30,6 +30,15 @@ pub(crate) fn script(file: &ClusterFile, commands: &str) -> String {
     format!("{}{functions}{commands}\n", include_str!("repair/common.sh"))
 }
 
+/// Runs one of those functions on a control-plane machine, and returns its output.
+pub(crate) async fn call(
+    file: &ClusterFile,
+    machine: &Description,
+    function: &str,
+) -> Result<String, Failure> {
+    file.logins().remote(machine, None)?.run(&script(file, function)).await
+}
+
 pub(crate) fn groups(file: &ClusterFile) -> Vec<String> {
     file.cluster.pools().map(|it| group_name(&file.name, &it.name)).collect()
 }

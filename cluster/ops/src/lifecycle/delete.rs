@@ -9,7 +9,7 @@ use model::{Description, tags};
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::access::home::{self, Phase, Record};
+use crate::access::home::{self, Record, StoredPhase};
 use crate::console::{self, confirm};
 use crate::control_plane::managers_view::ManagersView;
 use crate::control_plane::protection::{self, Scope, Verdict};
@@ -102,7 +102,7 @@ async fn delete(
     let control_plane = account.control_plane_in(&assets);
     let managers = ManagersView::ask(file, &record, &control_plane).await;
     let verdict = protection::judge(file, &account, managers.as_ref(), Scope::Everything, is_meant).await?;
-    if verdict != Verdict::Unknown || may_be_protected(&record) {
+    if verdict != Verdict::Unknown || record.may_be_protected() {
         verdict.enforce(file, options.ignore_protection)?;
     }
     let mut others = managers.as_ref().map_or(Ok(Vec::new()), |it| check_with_managers(file, it))?;
@@ -117,8 +117,8 @@ async fn delete(
         let nothing = format!("{account_line}nothing to delete");
         return Ok(Outcome::Planned(if assets.is_empty() { nothing } else { table }));
     }
-    // An interrupted command may have requested something that is not listed yet.
-    let exists = assets.iter().any(goes) || !matches!(record.phase, Phase::Absent | Phase::Running);
+
+    let exists = assets.iter().any(goes) || record.phase.is_unfinished();
     if exists {
         table.lines().for_each(console::note);
         let doomed = summary(assets.iter().filter(|it| goes(it)));
@@ -136,7 +136,7 @@ async fn delete(
         {
             record.id = first.owner().to_owned();
         }
-        record.enter(name, Phase::Deleting)?;
+        record.enter(name, StoredPhase::Deleting)?;
         let control_plane = stopped.get_or_init(|| control_plane);
         let until = Instant::now() + options.timeout;
         let remaining =
@@ -146,7 +146,7 @@ async fn delete(
     if !exists {
         account_line.lines().for_each(console::note);
         // The credentials may be those of another account.
-        if record.phase == Phase::Running {
+        if record.phase == StoredPhase::Running {
             let effect = format!(
                 "This account has nothing of cluster `{name}`, so this only removes your login to it"
             );
@@ -195,12 +195,6 @@ async fn delete(
         false => format!("{result}; these remain:\n  {}", remaining.join("\n  ")),
     };
     Ok(Outcome::Deleted(Deleted { name: name.clone(), existed: exists, remaining, bucket, summary }))
-}
-
-/// No manager has run in an unfinished creation, and an unfinished deletion has passed the check before it stopped the managers.
-fn may_be_protected(record: &Record) -> bool {
-    let is_unfinished = matches!(record.phase, Phase::Creating | Phase::Seeded | Phase::Discarding);
-    !(is_unfinished && record.restores.is_none() || record.phase == Phase::Deleting)
 }
 
 fn is_reset(asset: &Asset) -> bool {

@@ -84,16 +84,6 @@ fn is_held_by_volumes(group: &pb::Group, control_plane: &str) -> bool {
         && group.waits.iter().any(|it| it.reason == "HoldsVolumes")
 }
 
-pub(crate) async fn run_test_workload(
-    file: &ClusterFile,
-    manager: &Remote,
-    steps: &mut Steps,
-) -> Result<(), Failure> {
-    steps.waits("running a test workload", "");
-    steps.done(&test_network(file, manager).await?);
-    Ok(())
-}
-
 /// Returns what the test workload has reached.
 pub(crate) async fn test_network(file: &ClusterFile, manager: &Remote) -> Result<String, Failure> {
     let script = if file.cluster.is_kubernetes() {

@@ -1,6 +1,7 @@
 //! Moves the state of the stopped temporary manager to the seed, over SSH. The seed restores it like a backup in its last boot step.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use agent::boot::{HANDED_OVER, STATE_DIR};
@@ -18,7 +19,7 @@ use tokio::time::sleep;
 
 use super::program;
 use super::seed::data_directory;
-use crate::access::home::{self, Phase, Record, cannot_use};
+use crate::access::home::{self, Record, StoredPhase, cannot_use};
 use crate::access::host_keys;
 use crate::access::ssh::Remote;
 use crate::backups::local_backup::LocalBackup;
@@ -70,8 +71,8 @@ impl Probe {
     }
 }
 
-pub(crate) struct Seed<'a> {
-    file: &'a ClusterFile,
+pub(crate) struct Seed {
+    file: Rc<ClusterFile>,
     pub(crate) machine: Description,
     remote: Remote,
     probe: Probe,
@@ -96,10 +97,10 @@ pub(crate) async fn revoke(file: &ClusterFile, seed: &Description) -> Result<boo
     Ok(call(&file.logins().remote(seed, None)?, "revoke").await?.ends_with("revoked"))
 }
 
-impl<'a> Seed<'a> {
+impl Seed {
     /// Waits until the seed has run its user data. Call [`Seed::verify_host_key`] next.
     pub(crate) async fn connect(
-        file: &'a ClusterFile,
+        file: &Rc<ClusterFile>,
         account: &Account,
         record: &Record,
         until: Instant,
@@ -108,7 +109,7 @@ impl<'a> Seed<'a> {
         const STEP: &str = "waiting for SSH on the first machine";
         let id = record.seed.as_str();
         // The seed gets the key in its tag from this command, so until then it has a key of its own.
-        let has_unknown_key = record.phase == Phase::Seeded && !file.blueprint.features().hosts;
+        let has_unknown_key = record.phase == StoredPhase::Seeded && !file.blueprint.features().hosts;
         let mut key = None;
         let began = Instant::now();
         loop {
@@ -146,7 +147,7 @@ impl<'a> Seed<'a> {
 
     /// The error says what is missing. With `presented`, any host key is accepted, and remembered there for the next attempt.
     async fn ready(
-        file: &'a ClusterFile,
+        file: &Rc<ClusterFile>,
         machine: Description,
         presented: Option<&mut Option<Fingerprint>>,
     ) -> Result<Self, String> {
@@ -164,7 +165,7 @@ impl<'a> Seed<'a> {
         let remote = logins.remote(&machine, None).map_err(|it| it.cause)?;
         let probe = call(&remote, "probe").await.map(Probe).map_err(explain)?;
         let seed = Self {
-            file,
+            file: Rc::clone(file),
             machine,
             remote,
             probe,
@@ -214,7 +215,7 @@ impl<'a> Seed<'a> {
     /// Whether the seed has not got the state, and never can.
     pub(crate) async fn is_unusable(&self) -> Result<bool, Failure> {
         if self.probe.has("step-revoked") {
-            return revoke(self.file, &self.machine).await;
+            return revoke(&self.file, &self.machine).await;
         }
         Ok(!self.probe.has("infrakit")
             && self.state().await?.state.boots.iter().all(|(_, it)| it.data.is_none()))
@@ -252,7 +253,7 @@ impl<'a> Seed<'a> {
             .await?;
         self.remote
             .upload(
-                repair::restore_script(self.file, machines, &backup.managers.state).into_bytes(),
+                repair::restore_script(&self.file, machines, &backup.managers.state).into_bytes(),
                 &format!("{STATE_DIR}/step-restore"),
             )
             .await
@@ -333,7 +334,7 @@ impl<'a> Seed<'a> {
         // A host keeps its address, so its boot is retried instead.
         !self.file.blueprint.features().hosts
             && call(&self.remote, "probe").await.map(Probe).is_ok_and(has_failed_check)
-            && revoke(self.file, &self.machine).await.unwrap_or(false)
+            && revoke(&self.file, &self.machine).await.unwrap_or(false)
     }
 
     /// Shows the seed's boot steps until the last has ended.

@@ -1,22 +1,23 @@
 //! `infrakit cluster recover`: makes one surviving machine the only voter of the orchestrator and of the managers.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use api::proto::member_request::Order;
 use futures_util::future::join_all;
 use model::Description;
 
-use super::growth;
+use super::phases::{END_OF_RECOVERY, RECOVERY};
+use super::run::{Recovery, Run};
+use super::runner;
 use crate::access::home::{self, Record};
 use crate::access::host_keys;
 use crate::console::{self, confirm};
 use crate::control_plane::managers_view::VolumeRecord;
-use crate::control_plane::old_machines::{self, Access, Fate, OldMachine};
+use crate::control_plane::old_machines::{self, Access, OldMachine};
 use crate::control_plane::repair;
 use crate::exit;
 use crate::failure::Failure;
-use crate::login::session::{self, Session};
-use crate::provider::account::Account;
+use crate::login::session;
+use crate::provider::account::{Account, Asset};
 use crate::spec::file::ClusterFile;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,8 +41,10 @@ pub struct Options {
 }
 
 pub async fn run(file: ClusterFile, options: &Options) -> Result<String, Failure> {
-    let (name, logins, _lock) = (&file.name, file.logins(), home::lock(&file.name)?);
-    let (account, mut record) = (Account::open(&file).await?, Record::load(name)?);
+    let name = file.name.clone();
+    let _lock = home::lock(&name)?;
+    let account = Account::open(&file).await?;
+    let record = Record::load(&name)?;
     let assets = account.machines().await?;
     session::check_account(&file, &record, &assets).await?;
     console::note("examining the control plane");
@@ -49,11 +52,9 @@ pub async fn run(file: ClusterFile, options: &Options) -> Result<String, Failure
     let mut others =
         OldMachine::inspect_all(&file, &account.control_plane_in(&assets), &no_record, &no_record).await;
     others.sort_by_key(|it| it.access == Access::Retired);
-    let call = async |it: &Description, function: &str| {
-        logins.remote(it, None)?.run(&repair::script(&file, function)).await
-    };
+
     let examine = async |it: &Description| {
-        let condition = match call(it, "examine").await {
+        let condition = match repair::call(&file, it, "examine").await {
             Ok(output) if output.ends_with("working") => Condition::Working,
             Ok(output) if output.ends_with("intact") => Condition::Intact,
             Ok(output) if output.ends_with("voting") => Condition::Voting,
@@ -79,57 +80,42 @@ pub async fn run(file: ClusterFile, options: &Options) -> Result<String, Failure
     let chosen = choose(&conditions, options.survivor.as_deref())?;
     let survivor = others.remove(chosen).instance;
     let allows_data_loss = options.allow_data_loss || file.cluster.control_plane.discards_data;
-    let consent = if allows_data_loss { &others[..] } else { &[] };
-    let mut retired = Vec::from_iter(others.iter().filter(|it| it.access == Access::Retired));
-    if conditions[chosen].1 == Condition::Working {
+    let recovery = Recovery { survivor, others, allows_data_loss };
+    let phases = if conditions[chosen].1 == Condition::Working {
         console::note("the cluster has its quorums, so nothing is repaired");
+        END_OF_RECOVERY
     } else {
-        if !options.hosts_are_off {
-            old_machines::check_hosts_are_reachable(&file, &others)?;
-        }
-        old_machines::check(&others, consent, &assets)?;
-        // The others may have the only usable data.
-        if !others.is_empty() {
-            call(&survivor, "rehearse").await.map_err(|it| {
-                it.remedy("fix this error, or choose another machine with --survivor; nothing was changed")
-            })?;
-        }
-        others.iter().for_each(|it| console::note(&it.describe(consent)));
-        let effect = format!(
-            "This makes {} the only voter of cluster `{name}`, and loses any write that was not replicated to the surviving machine",
-            survivor.id
-        );
-        confirm(options.yes, &effect, name).await?;
-        let until = Instant::now() + options.timeout;
-        let remaining =
-            old_machines::remove(&file, &account, &others, consent, |_| false, until, &mut console::steps())
-                .await?;
-        retired = others.iter().filter(|it| it.fate(consent) == Fate::Retire).collect();
-        if account.control_plane_in(&remaining).len() > 1 + retired.len() {
-            return Err(Failure::new(
-                "the recovery stopped, because the provider now lists another control-plane machine",
-            )
-            .remedy("run the command again")
-            .exit(exit::CONFLICT));
-        }
-        console::note(&format!("repairing the quorums on {}", survivor.id));
-        call(&survivor, "recover")
-            .await
-            .map_err(|it| it.remedy("run the command again; the machine keeps its earlier data"))?;
+        check_and_confirm(&file, &recovery, &assets, options).await?;
+        RECOVERY
+    };
+    let mut run = Run { recovery: Some(recovery), ..Run::new(file, account, record, options.timeout) };
+    runner::run(phases, &mut run).await?;
+    Ok(format!("cluster `{name}` is ready; try:\n{}", run.commands))
+}
+
+async fn check_and_confirm(
+    file: &ClusterFile,
+    recovery: &Recovery,
+    assets: &[Asset],
+    options: &Options,
+) -> Result<(), Failure> {
+    let Recovery { survivor, others, .. } = recovery;
+    if !options.hosts_are_off {
+        old_machines::check_hosts_are_reachable(file, others)?;
     }
-    let session = Session::open(&file, &[survivor]).await?;
-    session.save_context(&file, &mut record).await?;
-    let slots = diagnosis::reads::group(&session.client, &file.control_plane()).await?.slots;
-    for slot in slots.iter().filter(|slot| retired.iter().any(|it| it.instance.id.as_str() == slot.instance))
-    {
-        session.order(&slot.instance, Order::Preserve).await?;
+    old_machines::check(others, recovery.consent(), assets)?;
+    // The others may have the only usable data.
+    if !others.is_empty() {
+        repair::call(file, survivor, "rehearse").await.map_err(|failure| {
+            failure.remedy("fix this error, or choose another machine with --survivor; nothing was changed")
+        })?;
     }
-    let mut steps = console::steps();
-    growth::follow(&session.client, &file, Instant::now() + options.timeout, &mut steps).await?;
-    let commands = session.save_all(&file, &mut record).await?;
-    growth::run_test_workload(&file, &session.remote, &mut steps).await?;
-    drop(steps);
-    Ok(format!("cluster `{name}` is ready; try:\n{commands}"))
+    others.iter().for_each(|machine| console::note(&machine.describe(recovery.consent())));
+    let effect = format!(
+        "This makes {} the only voter of cluster `{}`, and loses any write that was not replicated to the surviving machine",
+        survivor.id, file.name
+    );
+    confirm(options.yes, &effect, &file.name).await
 }
 
 /// A machine that cannot be reached may only be stopped, and may have newer data, so it is destroyed only if the operator names another.

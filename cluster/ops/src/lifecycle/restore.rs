@@ -1,34 +1,31 @@
-//! `infrakit cluster restore`: checks what it would replace, and then continues as a creation that starts from a backup.
+//! `infrakit cluster restore`: checks what it would replace, decides where to begin, and runs the phases of a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::last_backup::cluster_in;
-use blueprint::{Orchestrator, group_name};
+use blueprint::Orchestrator;
 use cluster_expand::ExistingGroup;
 use cluster_expand::resolved::SSH_KEY;
 use model::objects::cluster::Cluster;
-use model::objects::owned;
-use model::secret::SecretName;
-use model::state::Rebuild;
-use model::{Description, Generation, GroupId, InstanceRef, ObjectKey, State, tags};
+use model::{GroupId, State, tags};
 
-use super::create::Creation;
+use super::checks;
+use super::phases::RESTORE;
 use super::restore_steps::{self, Restore, is_own_seed};
-use super::{checks, seed};
-use crate::access::home::{self, Phase, Record};
+use super::run::Run;
+use super::runner::{self, Progress};
+use crate::access::home::{self, Record, StoredPhase};
 use crate::access::host_keys;
 use crate::backups::local_backup::LocalBackup;
-use crate::console::{self, Steps, confirm};
+use crate::console::{self, confirm};
 use crate::control_plane::managers_view::ManagersView;
 use crate::control_plane::old_machines::{self, Access, Fate, OldMachine};
 use crate::control_plane::{newer_volumes, repair};
 use crate::failure::Failure;
 use crate::login::session;
 use crate::provider::account::{Account, Asset, summary};
-use crate::provider::teardown;
 use crate::spec::file::ClusterFile;
 use crate::spec::update::inherit;
 use crate::{exit, wording};
@@ -61,7 +58,7 @@ async fn restore(mut file: ClusterFile, options: &Options) -> Result<String, Fai
     let control_plane = account.control_plane_in(&assets);
     let has_seed = control_plane.iter().any(|it| it.id.as_str() == record.seed);
     // A cluster that has run since may have later backups.
-    let unfinished = record.restores.as_deref().filter(|_| record.phase != Phase::Running || has_seed);
+    let unfinished = record.restores.as_deref().filter(|_| record.phase != StoredPhase::Running || has_seed);
     let backup = LocalBackup::fetch(
         &file,
         options.from.as_deref().or(unfinished),
@@ -79,7 +76,7 @@ async fn restore(mut file: ClusterFile, options: &Options) -> Result<String, Fai
     let keys = kubernetes_keys(&file, &backup.managers.state);
     let declared = checks::run(&mut file, &account, keys).await?;
     let allows_data_loss = options.allow_data_loss || file.cluster.control_plane.discards_data;
-    let mut restore = Restore::new(backup, allows_data_loss, options.ignore_protection);
+    let mut restore = Restore::new(backup, is_moving, allows_data_loss, options.ignore_protection);
     let mut managers = None;
     if start != Start::HandedOver {
         let is_old = |it: &&Asset| it.tag(tags::GROUP) == account.control_plane && !is_own_seed(&record, it);
@@ -98,7 +95,10 @@ async fn restore(mut file: ClusterFile, options: &Options) -> Result<String, Fai
     }
     let plan = file.account_line().await + &plan(&file, &restore, &assets, &earlier);
     if options.dry_run {
-        return Ok(plan);
+        if start == Start::Fresh {
+            record.phase = StoredPhase::Fencing;
+        }
+        return Ok(runner::dry_run(RESTORE, &Progress::new(&file, &record, Some(&restore)), &plan));
     }
     // A control plane that still runs has newer data than when an earlier run was confirmed.
     if start == Start::Fresh || restore.active(&record).next().is_some() {
@@ -111,34 +111,46 @@ async fn restore(mut file: ClusterFile, options: &Options) -> Result<String, Fai
         let reachable = Vec::from_iter(reachable.map(|it| it.instance.clone()));
         repair::try_snapshot(&file, &reachable, &restore.backup).await?;
     }
-    let until = Instant::now() + options.timeout;
-    let mut steps = console::steps();
     if start == Start::Fresh {
         file.prepare().await?;
-        if record.id != id {
-            // The operator may have confirmed the keys of the old machines for this restore.
-            host_keys::keep_through(&home::directory(&file.name)?, || {
-                session::forget(&file.name, &mut record)
-            })?;
-        }
-        record.id = id.clone();
-        if record.restores.is_none() || restore.active(&record).next().is_some() {
-            record.destroys = None;
-        }
-        // This run may have another backup, and the old managers may be gone.
-        record.has_newer_volumes.retain(|_, has_some| *has_some);
-        record.restores = Some(restore.backup.name.clone());
-        record.properties = file.properties.clone();
-        record.replaces = restore.old.iter().map(|it| it.instance.id.to_string()).collect();
-        restore_steps::note_protection(&file, &assets, &mut record);
+        begin_record(&file, &mut record, &restore, &assets)?;
         account.owners.insert(id);
-        let survivors = make_room(&file, &account, &mut record, &mut restore, until, &mut steps).await?;
-        record.lineage = write_state(&file, restore.backup.managers.clone(), &survivors, is_moving).await?;
-        record.enter(&file.name, Phase::Creating)?;
     } else {
         console::note(&format!("continuing the restore of {}", restore.backup.name));
     }
-    Creation { file, account, record, restore: Some(restore), until, steps }.run(Some(declared)).await
+    let run = Run::new(file, account, record, options.timeout);
+    Run { declared: Some(declared), restore: Some(restore), ..run }.build(RESTORE).await
+}
+
+/// Turns the record into that of a new restore. The first phase stores it.
+fn begin_record(
+    file: &ClusterFile,
+    record: &mut Record,
+    restore: &Restore,
+    assets: &[Asset],
+) -> Result<(), Failure> {
+    let id = restore.backup.managers.head.cluster.to_string();
+    if record.id != id {
+        // The operator may have confirmed the keys of the old machines for this restore.
+        host_keys::keep_through(&home::directory(&file.name)?, || session::forget(&file.name, record))?;
+    }
+    record.id = id;
+    if record.restores.is_none() || restore.active(record).next().is_some() {
+        record.destroys = None;
+    }
+    // This run may have another backup, and the old managers may be gone.
+    record.has_newer_volumes.retain(|_, has_some| *has_some);
+    record.restores = Some(restore.backup.name.clone());
+    record.properties = file.properties.clone();
+    record.replaces = restore.old.iter().map(|machine| machine.instance.id.to_string()).collect();
+    restore_steps::note_protection(file, assets, record);
+    // A manager may have run on the earlier seed, which then counts as an old machine.
+    if !record.phase.is_before_hand_over() {
+        record.lineage = 0;
+    }
+    record.seed.clear();
+    record.phase = StoredPhase::Fencing;
+    Ok(())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,43 +172,13 @@ impl Start {
             |it: &Asset| !is_own_seed(record, it) && !record.replaces.contains(&it.instance.id.to_string());
         match record.phase {
             _ if !is_same => Self::Fresh,
-            Phase::HandingOver | Phase::Running if has_seed => Self::HandedOver,
+            StoredPhase::HandingOver | StoredPhase::Running if has_seed => Self::HandedOver,
             _ if machines().any(is_foreign) => Self::Fresh,
-            Phase::Creating => Self::Continue,
-            Phase::Seeded if has_seed => Self::Continue,
+            StoredPhase::Creating => Self::Continue,
+            StoredPhase::Seeded if has_seed => Self::Continue,
             _ => Self::Fresh,
         }
     }
-}
-
-/// Destroys the seed of an earlier attempt, and the old control plane if the seed needs one of its hosts. Returns what remains.
-async fn make_room(
-    file: &ClusterFile,
-    account: &Account,
-    record: &mut Record,
-    restore: &mut Restore,
-    until: Instant,
-    steps: &mut Steps,
-) -> Result<Vec<Asset>, Failure> {
-    // In any other phase, a manager may have run on that seed.
-    if !matches!(record.phase, Phase::Fencing | Phase::Creating | Phase::Seeded) {
-        record.lineage = 0;
-    }
-    record.seed.clear();
-    record.enter(&file.name, Phase::Fencing)?;
-    let is_abandoned = |it: &Asset| it.tag(tags::GROUP) == account.control_plane && is_own_seed(record, it);
-    let mut survivors = teardown::destroy(account, is_abandoned, until, steps).await?;
-    // The first listing may have been incomplete.
-    let is_known = |it: &Description| record.replaces.contains(&it.id.to_string());
-    if let Some(late) = account.control_plane_in(&survivors).into_iter().find(|it| !is_known(it)) {
-        return Err(restore_steps::foreign_machine(late.id.as_str()));
-    }
-    if restore.is_in_place(file) {
-        restore.fence(file, account, record, until, steps).await?;
-        restore.old.clear();
-        survivors = account.list().await?;
-    }
-    Ok(survivors)
 }
 
 /// Checks that the file describes the cluster in the backup, and gives it the images and zones that the cluster had. Returns whether the
@@ -413,60 +395,6 @@ fn check_reachable(file: &ClusterFile, machines: &[&OldMachine]) -> Result<(), F
         .exit(exit::REFUSED))
 }
 
-/// Creates the temporary manager's data directory. Returns that manager's lineage.
-async fn write_state(
-    file: &ClusterFile,
-    mut backup: raft::Backup,
-    survivors: &[Asset],
-    is_moving: bool,
-) -> Result<u32, Failure> {
-    let reference = |it: &Asset| InstanceRef::new(&it.plugin, &it.instance.id);
-    let listed = BTreeSet::from_iter(survivors.iter().map(reference));
-    let is_gone = |it: &InstanceRef| {
-        file.plugin.types.iter().any(|name| name == it.plugin.as_str()) && !listed.contains(it)
-    };
-    let resources = model::objects::key(&format!("resource/{}", file.name)).map_err(Failure::new)?;
-    let control_plane = GroupId::new(file.control_plane());
-    // A repeated restore finds what the first one has created in the new location, and adopts it.
-    if is_moving && let Some((object, cluster)) = cluster_in(&backup.state) {
-        let pools = cluster
-            .workers
-            .iter()
-            .map(|it| ObjectKey::group(&GroupId::new(group_name(&file.name, &it.name))));
-        let keys = Vec::from_iter(pools.chain([object.spec.key.clone(), resources.clone()]));
-        backup.state.forget_for_relocation(&keys, survivors.iter().all(|it| it.holds_data));
-    }
-    let old = survivors.iter().filter(|it| it.tag(tags::GROUP) == control_plane.as_str());
-    let generation = |it: &Asset| Generation(it.tag(tags::GENERATION).parse().unwrap_or_default());
-    let old_machines = Vec::from_iter(old.map(|it| (reference(it), generation(it))));
-    let rebuild = Rebuild {
-        control_plane: &control_plane,
-        old_machines: &old_machines,
-        resources: &resources,
-        is_gone: &is_gone,
-    };
-    backup.state.begin_rebuild(&rebuild, backup.head.last);
-    forget_lost_outputs(&mut backup.state, &resources);
-    // Without its record, the Kubernetes flavor lets one machine run `kubeadm init` again, with the cluster's keys.
-    backup.state.secrets.remove(&SecretName::new(format!("kubernetes.{}.state", file.name)));
-    let directory = seed::data_directory(&file.name)?;
-    home::remove_directory(&directory)?;
-    home::create_directory(&directory)?;
-    Ok(manager::recovery::restore(backup, &directory, seed::MANAGER_NAME, "127.0.0.1:1").await?.lineage)
-}
-
-/// The provider would reject groups whose references still resolve to a deleted network.
-fn forget_lost_outputs(state: &mut State, resources: &ObjectKey) {
-    let Some(object) = state.objects.get_mut(resources).map(Arc::make_mut) else { return };
-    for (name, record) in object.records.clone() {
-        if state.groups.get(&owned::group_id(resources, &name)).is_some_and(|it| it.running() == 0) {
-            let mut record: serde_json::Value = serde_json::from_str(&record).unwrap_or_default();
-            record["Output"].take();
-            object.records.insert(name, record.to_string().into());
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -482,15 +410,15 @@ mod tests {
         let seed = || machine("seed", 7);
         let foreign = || machine("foreign", 8);
         for (phase, machines, expected) in [
-            (Phase::Creating, vec![], Continue),
-            (Phase::Creating, vec![old(), seed()], Continue),
-            (Phase::Creating, vec![foreign()], Fresh),
-            (Phase::Seeded, vec![old(), seed()], Continue),
-            (Phase::Seeded, vec![seed(), foreign()], Fresh),
-            (Phase::Seeded, vec![old()], Fresh),
-            (Phase::HandingOver, vec![seed(), foreign()], HandedOver),
-            (Phase::HandingOver, vec![foreign()], Fresh),
-            (Phase::Fencing, vec![old()], Fresh),
+            (StoredPhase::Creating, vec![], Continue),
+            (StoredPhase::Creating, vec![old(), seed()], Continue),
+            (StoredPhase::Creating, vec![foreign()], Fresh),
+            (StoredPhase::Seeded, vec![old(), seed()], Continue),
+            (StoredPhase::Seeded, vec![seed(), foreign()], Fresh),
+            (StoredPhase::Seeded, vec![old()], Fresh),
+            (StoredPhase::HandingOver, vec![seed(), foreign()], HandedOver),
+            (StoredPhase::HandingOver, vec![foreign()], Fresh),
+            (StoredPhase::Fencing, vec![old()], Fresh),
         ] {
             let record = Record {
                 phase,

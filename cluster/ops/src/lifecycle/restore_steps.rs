@@ -1,4 +1,4 @@
-//! The steps in which a restore differs from a creation.
+//! What a restore starts from, and how it ends the old control plane.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use model::state::ProtectionTag;
 use model::{Description, GroupId, tags};
 use tokio::time::{sleep, timeout};
 
-use crate::access::home::{Phase, Record};
+use crate::access::home::Record;
 use crate::backups::local_backup::{self, LocalBackup};
 use crate::backups::{self, catalog};
 use crate::console::{self, Steps};
@@ -30,6 +30,8 @@ pub(crate) struct Restore {
     pub(crate) backup: LocalBackup,
     /// The machines of the old control plane, as the plan has shown them.
     pub(crate) old: Vec<OldMachine>,
+    /// The cluster is restored in another location than the backup's.
+    pub(crate) is_moving: bool,
     allows_data_loss: bool,
     ignores_protection: bool,
 }
@@ -37,7 +39,7 @@ pub(crate) struct Restore {
 /// Whether this machine's unfinished restore has created the seed, and no manager has run on it.
 pub(crate) fn is_own_seed(record: &Record, machine: &Asset) -> bool {
     record.restores.is_some()
-        && matches!(record.phase, Phase::Fencing | Phase::Creating | Phase::Seeded)
+        && record.phase.is_before_hand_over()
         && record.lineage != 0
         && machine.lineage() == Some(record.lineage)
 }
@@ -76,8 +78,13 @@ pub(crate) async fn check_is_own_seed(account: &Account, record: &Record, id: &s
 }
 
 impl Restore {
-    pub(crate) fn new(backup: LocalBackup, allows_data_loss: bool, ignores_protection: bool) -> Self {
-        Self { backup, old: Vec::new(), allows_data_loss, ignores_protection }
+    pub(crate) fn new(
+        backup: LocalBackup,
+        is_moving: bool,
+        allows_data_loss: bool,
+        ignores_protection: bool,
+    ) -> Self {
+        Self { backup, old: Vec::new(), is_moving, allows_data_loss, ignores_protection }
     }
 
     pub(crate) fn consent(&self) -> &[OldMachine] {
@@ -154,7 +161,7 @@ impl Restore {
         }
         let destroyed = machines.iter().filter(|it| it.fate(self.consent()) == Fate::Destroy);
         record.destroys = Some(destroyed.map(|it| it.instance.id.to_string()).collect());
-        record.enter(&file.name, record.phase)?;
+        record.save(&file.name)?;
         let is_late = |it: &Asset| {
             it.owner() == record.id
                 && !is_own_seed(record, it)
@@ -222,5 +229,5 @@ pub(crate) async fn protect_again(
             record.protected_members.remove(&member);
         }
     }
-    record.enter(&file.name, record.phase)
+    record.save(&file.name)
 }

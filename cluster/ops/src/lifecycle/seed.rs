@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::refusals::Refusals;
 use crate::access::credentials::store_access_key;
-use crate::access::home::{self, Phase, Record};
+use crate::access::home::{self, Record, StoredPhase};
 use crate::bootstrap::follow::answered;
 use crate::console::Steps;
 use crate::exit;
@@ -58,7 +58,7 @@ pub(crate) async fn create(
     let address = format!("127.0.0.1:{}", free_ports()?[0]);
     let mut config = temporary::config(MANAGER_NAME, &address, &link, &account.plugins_dir);
     config.serves_tools = false;
-    if record.phase == Phase::Absent {
+    if record.phase == StoredPhase::Absent {
         config.start = Start::Bootstrap { adopt: Some(Adopt::Nobody) };
     }
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -68,7 +68,7 @@ pub(crate) async fn create(
         let client = Client::new(&addresses(&address)?, None)?;
         let status = answered(&client, String::new, until, steps).await?;
         (record.id, record.properties) = (status.cluster, file.properties.clone());
-        record.enter(&file.name, Phase::Creating)?;
+        record.enter(&file.name, StoredPhase::Creating)?;
         file.credentials()?.store(&client).await?;
         store_access_key(&client, file.cluster.backups.as_ref()).await?;
         let control_plane = status.groups.iter().find(|it| it.id == file.control_plane());

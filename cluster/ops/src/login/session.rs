@@ -16,7 +16,7 @@ use super::endpoint::{self, host_and_port, is_blocked, is_listening};
 use crate::access::connection::cannot_start;
 use crate::access::credentials::save_key;
 use crate::access::docker;
-use crate::access::home::{self, Phase, Record, is_drill};
+use crate::access::home::{self, Record, StoredPhase, is_drill};
 use crate::access::kubeconfig::Kubeconfigs;
 use crate::access::ssh::Remote;
 use crate::failure::Failure;
@@ -158,7 +158,7 @@ impl Session {
     ) -> Result<String, Failure> {
         record.id = self.client.status().await?.cluster;
         // These managers are not those of the restore, which has not got as far as to replace them.
-        if matches!(record.phase, Phase::Fencing | Phase::Creating | Phase::Seeded) {
+        if record.phase.is_before_hand_over() {
             record.restores = None;
         }
         record.identities = file.identities();
@@ -194,7 +194,7 @@ impl Session {
                 false => format!("infrakit --host {name} status"),
             };
         record.context = Some(name);
-        record.enter(&file.name, Phase::Running)?;
+        record.enter(&file.name, StoredPhase::Running)?;
         home::remove_directory(&home::directory(&file.name)?.join("manager")).map(|()| command)
     }
 
@@ -208,7 +208,7 @@ impl Session {
         let nodes = if file.cluster.is_kubernetes() {
             let configs = Kubeconfigs::open(&file.name)?;
             record.kubeconfig = Some(configs.path());
-            record.enter(&file.name, Phase::Running)?;
+            record.enter(&file.name, StoredPhase::Running)?;
             endpoint.save_kubeconfig(&file.name, configs)?
         } else {
             docker::warn_of_login_output(&self.remote).await;
@@ -260,7 +260,7 @@ pub(crate) async fn check_account(
         return Ok(());
     }
     if saved_client(record).await.is_none() {
-        if matches!(record.phase, Phase::Seeded | Phase::HandingOver | Phase::Running) {
+        if record.phase.has_created_seed() {
             console::warn(&format!(
                 "the provider does not list your earlier cluster `{}`; if it is in another account or region, it still exists there",
                 file.name
@@ -295,6 +295,6 @@ pub(crate) fn forget(name: &str, record: &mut Record) -> Result<(), Failure> {
         ));
     }
     *record = Record::default();
-    record.enter(name, Phase::Absent)?;
+    record.enter(name, StoredPhase::Absent)?;
     home::remove_directory(&home::directory(name)?)
 }
