@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::literals::masks_in;
 use api::{Code, Error};
 use cluster_expand::release::{CHECKSUM, RUNC, written_install};
 use futures_util::future::{join_all, try_join_all};
@@ -97,10 +98,12 @@ pub(super) async fn resolve(cluster: &mut Cluster, warnings: &mut Vec<String>) -
     Ok(())
 }
 
-/// A mirror can stand in for the download site if its answers are authentic, and if its URL is no reference to a secret.
+/// A mirror can stand in for the download site if its answers are authentic, and if its URL has no hidden password.
 fn download_site(cluster: &Cluster) -> &str {
     let mirror = written_install(cluster, &cluster.control_plane, "Mirror").and_then(Value::as_str);
-    let is_usable = |url: &&str| url.starts_with("https://") && !url.contains("secret://");
+    let is_usable = |url: &&str| {
+        url.starts_with("https://") && !url.contains("secret://") && masks_in(url).next().is_none()
+    };
     mirror.filter(is_usable).unwrap_or(DOWNLOAD_SITE).trim_end_matches('/')
 }
 

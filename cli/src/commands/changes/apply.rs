@@ -85,12 +85,13 @@ pub(super) async fn commit(
             Box::pin(update.prepare(&client, &plan.needs, &mut asked, consent.yes)).await?;
         }
     }
-    let mut applied = send(&client, &declared, &asked).await?;
+    let applied = send(&client, &declared, &asked).await;
+    if let Some(update) = &cluster {
+        Box::pin(update.finish(&client, applied.is_ok())).await;
+    }
+    let mut applied = applied?;
     for object in &mut applied.objects {
         object.warnings.retain(|warning| !shown.contains(warning));
-    }
-    if let Some(update) = &cluster {
-        Box::pin(update.finish(&client)).await;
     }
     let code = finish(&client, &applied, wait, global).await?;
     if let Some(update) = cluster.filter(|_| wait.wait) {

@@ -110,9 +110,9 @@ pub(super) async fn commit(
             plan => Box::pin(update.prepare(&client, &plan?.needs, &mut request, consent.yes)).await?,
         }
     }
-    let applied = apply(&client, &request).await?;
+    let applied = apply(&client, &request).await;
     if let Some(update) = &cluster {
-        Box::pin(update.finish(&client)).await;
+        Box::pin(update.finish(&client, applied.is_ok())).await;
     }
-    Ok((client, applied))
+    Ok((client, applied?))
 }

@@ -121,11 +121,6 @@ fn read_packed(path: &Path) -> Result<Value, ReadError> {
     })
 }
 
-/// Whether it is a result of [`read_packed`].
-fn is_packed(manifest: &Value) -> bool {
-    manifest.get(0).unwrap_or(manifest).as_str().is_some_and(|it| it.starts_with(packed_manifest::PREFIX))
-}
-
 impl ClusterFile {
     /// The add-ons with a path, and those paths as they were written.
     pub fn local_add_ons(&self) -> Vec<(String, String)> {
@@ -199,7 +194,7 @@ impl ClusterFile {
     pub fn take_missing_manifests(&mut self, flavor: &Opaque) {
         let stored = manifests::stored(flavor);
         for (name, written) in self.local_add_ons() {
-            let Some(packed) = stored.get(&name).filter(|it| is_packed(it)) else { continue };
+            let Some(packed) = stored.get(&name).filter(|it| manifests::is_packed(it)) else { continue };
             if !self.manifest_path(&name, &written).is_ok_and(|it| it.exists()) {
                 console::warn(&format!(
                     "{written} was not found, so the add-on `{name}` gets its manifest from the backup"

@@ -32,10 +32,15 @@ impl ClusterFile {
         let mut variables = self.plugin.variables.clone();
         variables.retain(|name| self.variable(name).is_some());
         resolved::add_defaults(&mut self.cluster, key, &variables);
+        self.resolve_versions(is_new).await?;
+        self.resolve_with_provider().await
+    }
+
+    pub(super) async fn resolve_versions(&mut self, is_new: bool) -> Result<(), Failure> {
         let features = self.blueprint.features();
         let warnings = cluster_file::resolve_versions(&self.name, &mut self.cluster, features, is_new).await;
         warnings.map_err(|error| self.placed(error))?.iter().for_each(|it| console::warn(it));
-        self.resolve_with_provider().await
+        Ok(())
     }
 
     pub(super) async fn resolve_with_provider(&mut self) -> Result<(), Failure> {

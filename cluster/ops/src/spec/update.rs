@@ -107,20 +107,30 @@ impl ClusterFile {
             Err(_) if self.cluster.access.ssh_keys == old.cluster.access.ssh_keys => String::new(),
             keys => keys?,
         };
-        let mut plan = requests::plan(client, &request).await;
+        // The checksums of a release should not come from the machines' mirror, which may be all that the managers can reach.
+        resolved::inherit(&mut self.cluster, &old.cluster, self.blueprint.features());
+        self.resolve_versions(false).await?;
+        let mut plan = self.request_plan(client, &mut request).await;
         // The managers' credentials may not allow a lookup, as with the role of a cluster on AWS that 0.5.0 has created.
         if plan.as_ref().is_err_and(|error| error.code == Code::PluginUnavailable) {
-            resolved::inherit(&mut self.cluster, &old.cluster, self.blueprint.features());
             let known = self.cluster.resolved.len();
             self.resolve_with_provider().await?;
             if self.cluster.resolved.len() > known {
-                request.cluster_inputs.get_or_insert_default().resolved =
-                    self.cluster.resolved.clone().into_iter().collect();
-                plan = requests::plan(client, &request).await;
+                plan = self.request_plan(client, &mut request).await;
             }
         }
         let mut plan = plan.map_err(|error| self.placed(error))?;
         Ok((self.rendered(std::mem::take(&mut plan.rendered)), plan))
+    }
+
+    async fn request_plan(
+        &self,
+        client: &Client,
+        request: &mut pb::ApplyObjectsRequest,
+    ) -> Result<pb::ObjectsPlan, api::Error> {
+        request.cluster_inputs.get_or_insert_default().resolved =
+            self.cluster.resolved.clone().into_iter().collect();
+        requests::plan(client, request).await
     }
 
     /// What the leader expands the file to.
@@ -216,13 +226,17 @@ impl ClusterUpdate {
         Ok(())
     }
 
-    /// Call it after the managers have stored the change.
-    pub async fn finish(&self, client: &Client) {
-        if self.has_sent_hosts {
-            // After a failure, the next apply only sends the same hosts again.
-            Pending::HOSTS.clear(client).await.ok();
+    /// Call it after the apply, also if that has failed.
+    pub async fn finish(&self, client: &Client, is_stored: bool) {
+        // Another operator's apply may have cleared the mark meanwhile. A mark that stays only repeats the update.
+        match (self.has_sent_hosts, is_stored) {
+            (true, true) => _ = Pending::HOSTS.clear(client).await,
+            (true, false) => _ = Pending::HOSTS.set(client).await,
+            (false, _) => {}
         }
-        host_firewall::complete_pending(&self.file, client).await;
+        if is_stored {
+            host_firewall::complete_pending(&self.file, client).await;
+        }
     }
 
     fn adopt_ssh_key(&self) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! What a change of a running cluster needs, and the checks that depend on its members. They hold for rendered clusters too.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -101,8 +102,16 @@ impl Service {
             return Ok(ClusterFindings::default());
         };
         let new = spec.read(Cluster::read);
+        let required = check_change(&old, &new);
+        if state.level < 5 && !required.as_ref().is_ok_and(BTreeSet::is_empty) {
+            return Err(Error::new(
+                Code::Conflict,
+                "the managers cannot check this change of the cluster until all of them run 0.6.0",
+            )
+            .remedy("finish the upgrade with `infrakit cluster upgrade FILE`; nothing was changed"));
+        }
         // The state machine refuses such a change.
-        let Ok(required) = check_change(&old, &new) else { return Ok(ClusterFindings::default()) };
+        let Ok(required) = required else { return Ok(ClusterFindings::default()) };
         let mut warnings = lost_sources(&new, &old);
         self.check_members_are_nodes(state, &new, &old)?;
         let hardens = new.asks_for_hardening && !old.is_hardened();

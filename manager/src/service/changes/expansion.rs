@@ -119,8 +119,10 @@ impl Service {
         resolved::inherit(&mut masked, old, profile.features);
         check_fixed_fields(&masked)?;
         cluster.resolved = masked.resolved;
-        let prefix = format!("{}.", plugin.lookup());
-        for (key, value) in inputs.resolved.into_iter().filter(|(key, _)| key.starts_with(&prefix)) {
+        let is_lookup = |key: &str| {
+            key.split_once('.').is_some_and(|(of, _)| [plugin.lookup(), "Kubernetes"].contains(&of))
+        };
+        for (key, value) in inputs.resolved.into_iter().filter(|(key, _)| is_lookup(key)) {
             cluster.resolved.entry(key).or_insert(value);
         }
 
@@ -219,11 +221,7 @@ fn packed_manifests(
 ) -> Result<BTreeMap<String, Value>, Error> {
     let control_plane = old.groups.first().and_then(|id| state.group(id));
     let flavor = control_plane.map(|group| masks::hidden(state, &group.spec.template.flavor.properties));
-    let mut packed = flavor.map(|it| manifests::stored(&it)).unwrap_or_default();
-    packed.retain(|name, stored| {
-        let written = manifests::written(cluster, name);
-        written.is_some_and(|it| it.is_string() && it != stored) && written == manifests::written(old, name)
-    });
+    let mut packed = flavor.map(|it| manifests::unchanged(cluster, old, &it)).unwrap_or_default();
     for (name, json) in sent {
         let manifest =
             serde_json::from_str(&json).ok().filter(|_| manifests::written(cluster, &name).is_some());
