@@ -46,7 +46,6 @@ pub use observability::telemetry::Telemetry;
 pub use pki::https::{CertificateFiles, Https};
 pub use pki::keyfile;
 pub use raft::Profile;
-pub use spi::interface::VOLUMES;
 pub use spi::{
     Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error as PluginError, HealthCheck,
     Route,

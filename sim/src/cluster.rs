@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use manager::{Clock, Statuses};
 use model::command::Manager;
-use model::{ClusterId, LogId, NodeId, State, Term, Timestamp};
+use model::{Actor, Change, ClusterId, Command, LogId, NodeId, RequestId, State, Term, Timestamp};
 use raft::{
     Application, Disk, Identity, JoinError, JoinHandler, Joined, MemoryDisk, PeerIdentity, Profile,
     Published, Replica, Role, Sync,
@@ -97,6 +97,11 @@ impl Cluster {
 
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
+    }
+
+    /// A command with a new request ID.
+    pub(crate) fn command(&self, change: Change) -> Command {
+        Command { id: RequestId(raft::unique()), by: Actor("sim".into()), at: self.now(), change }
     }
 
     /// A manager's clock: up to a minute ahead of the others', or days ahead or behind, and another in every life of it.

@@ -4,13 +4,15 @@ use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Mutex;
 
-use model::failpoints::{OF_ROLLOUTS, OF_STACKS, PROTECTIONS, Protection};
-use sim::Kind::{Everything, GroundTruth, Healing, Managers, Objects, Stacks, Volumes};
+use model::failpoints::{OF_CLUSTERS, OF_ROLLOUTS, OF_STACKS, PROTECTIONS, Protection};
+use sim::Kind::{Clusters, Everything, GroundTruth, Healing, Managers, Objects, Stacks, Volumes};
 use sim::{Kind, Plan, run};
+
+const COUNT: usize = PROTECTIONS.len() + OF_ROLLOUTS.len() + OF_STACKS.len() + OF_CLUSTERS.len();
 
 /// For each failpoint: the kind of run, its [`Plan::only_faults`], a seed to try first, and a part of the violation that the
 /// failpoint must cause. A seed that no longer causes the violation only costs time, because the search continues with others.
-const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUTS.len() + OF_STACKS.len()] = [
+const EXPECTED: [(&str, Kind, &[u64], u64, &str); COUNT] = [
     ("vote-sync", Everything, &[11], 501, "accepted.committed_vote"),
     ("barrier+admission", Everything, &[7, 12], 502, "were wanted by then"),
     ("admission", Everything, &[7, 12], 523, "were wanted by then"),
@@ -72,6 +74,13 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("create-first", Stacks, &[17], 505, "were destroyed without consent"),
     ("restore-hold", Stacks, &[18], 502, "a restore alone has changed"),
     ("adopted-hold", Stacks, &[18], 548, "is stopped while it is Serving"),
+    ("fixed-fields", Clusters, &[], 506, "a fixed field changed"),
+    ("requirements", Clusters, &[], 503, "with the unmet requirement"),
+    ("cluster-stays", Clusters, &[], 502, "the removal of the cluster was not refused"),
+    ("atomic-apply", Clusters, &[], 506, "the state is not that of one file"),
+    ("if-revision", Clusters, &[], 502, "is no edit of the revision before it"),
+    ("resolved-stays", Clusters, &[], 501, "an unchanged file"),
+    ("pool-prune-waits", Clusters, &[], 502, "was pruned while"),
 ];
 
 /// Checks the failpoint of this name, or `each`, and prints a table.
@@ -84,6 +93,7 @@ pub(crate) fn check(name: &str, plan: &Plan, seeds: Range<u64>, jobs: usize) -> 
         .iter()
         .chain(&OF_ROLLOUTS)
         .chain(&OF_STACKS)
+        .chain(&OF_CLUSTERS)
         .filter(|it| name == "each" || name == it.0)
         .collect();
     if chosen.is_empty() {

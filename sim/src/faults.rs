@@ -15,15 +15,18 @@ use crate::story::Story;
 /// How long after a group was declared again its members may not be known yet, for their plugin shows them late.
 const FORGOTTEN: Duration = Duration::from_secs(60);
 
+/// The faults that need none of the default groups.
+pub(crate) const WITHOUT_GROUPS: [u64; 17] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 14, 15, 16, 18, 19, 22];
+
 impl Story {
-    /// One fault, as chance has it.
-    pub(crate) async fn strike(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
+    /// One fault, as chance has it. It is among `only`, unless that is empty.
+    pub(crate) async fn strike(&mut self, only: &[u64], cluster: &mut Cluster, damage: &mut Damage) {
         let n = cluster.size();
         let any = raft::between(0, n as u64 - 1) as usize;
         let leader = cluster.leader().unwrap_or(any);
         let back = soon(200, 10_000);
         let heal = soon(1000, 20_000);
-        let kind = match self.plan.only_faults {
+        let kind = match only {
             [] => raft::between(0, 22),
             only => only[raft::between(0, only.len() as u64 - 1) as usize],
         };

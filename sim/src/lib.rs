@@ -12,7 +12,9 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod balancer;
+mod chance;
 mod cluster;
+mod cluster_files;
 mod damage;
 mod faults;
 mod healing;

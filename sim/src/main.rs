@@ -61,6 +61,9 @@ struct Args {
     /// Machines with volumes go through outages, rollouts and scaling, and lose no data without consent
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects", "managers", "stacks"])]
     volumes: bool,
+    /// Two operators edit and apply a cluster file under the default faults, and the machines follow the accepted files
+    #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects", "managers", "stacks", "volumes"])]
+    clusters: bool,
     /// With --stacks or --volumes: draw only these episodes, by their numbers in sim/src/truth/stack/episodes.rs or sim/src/volumes.rs
     #[arg(long, value_name = "N,...", value_delimiter = ',')]
     episodes: Vec<u64>,
@@ -93,6 +96,7 @@ fn main() -> ExitCode {
         _ if args.managers => Kind::Managers,
         _ if args.stacks => Kind::Stacks,
         _ if args.volumes => Kind::Volumes,
+        _ if args.clusters => Kind::Clusters,
         _ => Kind::Everything,
     };
     let plan = Plan {
@@ -184,6 +188,7 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
         Kind::Managers => " --managers",
         Kind::Stacks => " --stacks",
         Kind::Volumes => " --volumes",
+        Kind::Clusters => " --clusters",
         Kind::Healing => " --healing",
         Kind::GroundTruth => " --ground-truth",
     };

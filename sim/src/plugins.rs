@@ -16,6 +16,7 @@ use model::state::TemplateRecord;
 use model::tags::{self, Tags};
 use model::{Description, GroupId, GroupSpec, InstanceRef, Opaque, Outcome, Part, PluginName, Task};
 use raft::Published;
+use spi::workloads::Snapshot;
 use tokio::sync::{Semaphore, watch};
 
 use crate::balancer::Remote;
@@ -115,7 +116,20 @@ impl World for Plugins {
     }
 
     fn may_serve(&self, _: &Part, extension: &str) -> bool {
-        extension == manager::VOLUMES && self.provider().local_data.is_some()
+        match extension {
+            spi::interface::VOLUMES => self.provider().local_data.is_some(),
+            spi::interface::SCOPES => self.provider().orchestrator.is_some(),
+            _ => false,
+        }
+    }
+
+    async fn workloads(
+        &self,
+        _: &GroupId,
+        _: &Part,
+        members: &[Description],
+    ) -> Result<Option<Snapshot>, String> {
+        Ok(self.provider().orchestrator.as_ref().map(|it| it.snapshot(members)))
     }
 
     async fn volumes(
@@ -142,8 +156,10 @@ impl World for Plugins {
         if flavor.plugin.as_str() == NO_FLAVOR {
             return Verdict::healthy();
         }
-        // The flavor's properties name the instances' plugin.
-        let at = InstanceRef::new(&flavor.properties.as_json().trim_matches('"').into(), &instance.id);
+        // Outside a `cluster`, the flavor's properties name the instances' plugin.
+        let plugin = self.provider().orchestrator.as_ref().map(|it| it.plugin.clone());
+        let plugin = plugin.unwrap_or_else(|| flavor.properties.as_json().trim_matches('"').into());
+        let at = InstanceRef::new(&plugin, &instance.id);
         Verdict::new(self.provider().health(&at, instance), String::new())
     }
 

@@ -11,9 +11,7 @@ use model::failpoints::Protection;
 use model::limits::NAMED_GONE;
 use model::part::{Opaque, Part};
 use model::spec::{Amount, Template, Updating};
-use model::{
-    Actor, Answer, Change, ClusterId, Command, GroupId, GroupSpec, ObjectKey, Refusal, RequestId, tags,
-};
+use model::{Answer, Change, ClusterId, Command, GroupId, GroupSpec, ObjectKey, Refusal, tags};
 use tokio::time::Instant;
 
 use crate::Moment;
@@ -44,6 +42,8 @@ pub enum Kind {
     Stacks,
     /// One group, whose machines hold volumes.
     Volumes,
+    /// Operators edit and apply the file of a `cluster`.
+    Clusters,
 }
 
 /// How a run is made.
@@ -131,6 +131,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
         Kind::Managers => runtime.block_on(story.run_managers(seed)),
         Kind::Stacks => runtime.block_on(story.check_stack()),
         Kind::Volumes => runtime.block_on(story.keep_volumes()),
+        Kind::Clusters => runtime.block_on(story.apply_cluster_files()),
         Kind::Healing => runtime.block_on(story.heal()),
         Kind::GroundTruth => runtime.block_on(story.check_ground_truth()),
     }));
@@ -263,7 +264,7 @@ impl Story {
             }
             let wait = Duration::from_millis(raft::between(100, 2 * pause.as_millis() as u64));
             self.pass(&mut cluster, &mut damage, Instant::now() + wait).await;
-            self.strike(&mut cluster, &mut damage).await;
+            self.strike(self.plan.only_faults, &mut cluster, &mut damage).await;
         }
         self.pass(&mut cluster, &mut damage, Instant::now() + Duration::from_secs(5)).await;
         self.moments = cluster.moments();
@@ -384,14 +385,17 @@ impl Story {
         }
     }
 
-    /// Proposes a change under one request id until it is answered. Killed managers are restarted if that takes long.
     pub(crate) async fn submit(&mut self, cluster: &mut Cluster, change: Change) -> Option<Answer> {
-        let command =
-            Command { id: RequestId(raft::unique()), by: Actor("sim".into()), at: cluster.now(), change };
+        let command = cluster.command(change);
+        self.repeat(cluster, &command).await
+    }
+
+    /// Proposes a command until it is answered. Killed managers are restarted if that takes long.
+    pub(crate) async fn repeat(&mut self, cluster: &mut Cluster, command: &Command) -> Option<Answer> {
         let began = Instant::now();
         loop {
             if let Some(replica) = cluster.leader().and_then(|leader| cluster.replica(leader)).cloned() {
-                let asked = tokio::time::timeout(Duration::from_secs(2), replica.propose(&command, None));
+                let asked = tokio::time::timeout(Duration::from_secs(2), replica.propose(command, None));
                 if let Ok(Ok(answer)) = asked.await {
                     return Some(answer);
                 }
@@ -408,17 +412,7 @@ impl Story {
         }
     }
 
-    /// Everything is mended; waits until every group is as declared, in the state and at the provider.
-    pub(crate) async fn settle(&mut self, cluster: &mut Cluster) -> Duration {
-        // One with a name is missed for a while before it is replaced.
-        let named = Duration::from_millis(NAMED_GONE.0);
-        let boots = Duration::from_millis(cluster.provider().boots.1);
-        let each = ONE_MEMBER + boots;
-        let allowed = |cluster: &Cluster| {
-            named + SETTLES_IN + each * judge::outdated(cluster) + judge::slow_to_show(cluster)
-        };
-        let mut limit = allowed(cluster);
-        let mut operator = Operator::default();
+    pub(crate) async fn end_faults(&mut self, cluster: &mut Cluster) {
         cluster.mend().await;
         {
             let mut provider = cluster.provider();
@@ -436,6 +430,20 @@ impl Story {
             cluster.start(node).await;
         }
         self.tell("everything is mended");
+    }
+
+    /// Everything is mended; waits until every group is as declared, in the state and at the provider.
+    pub(crate) async fn settle(&mut self, cluster: &mut Cluster) -> Duration {
+        // One with a name is missed for a while before it is replaced.
+        let named = Duration::from_millis(NAMED_GONE.0);
+        let boots = Duration::from_millis(cluster.provider().boots.1);
+        let each = ONE_MEMBER + boots;
+        let allowed = |cluster: &Cluster| {
+            named + SETTLES_IN + each * judge::outdated(cluster) + judge::slow_to_show(cluster)
+        };
+        let mut limit = allowed(cluster);
+        let mut operator = Operator::default();
+        self.end_faults(cluster).await;
         let began = Instant::now();
         loop {
             for settle in operator.listings_seen(cluster) {

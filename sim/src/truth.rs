@@ -16,6 +16,7 @@ use model::spec::{Amount, Canary, OnFailure};
 use model::{Allocation, GroupId, GroupState, InstanceId, Millis, Phase, Updating};
 use tokio::time::Instant;
 
+use crate::chance::one_of;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
 use crate::provider::{Behaviour, version_of};
@@ -44,10 +45,6 @@ struct Scenario {
 
 fn group_id() -> GroupId {
     GroupId::new("service")
-}
-
-fn one_of<T: Clone>(choices: &[T]) -> T {
-    choices[raft::between(0, choices.len() as u64 - 1) as usize].clone()
 }
 
 fn random_updating(needs_downtime: bool) -> Updating {

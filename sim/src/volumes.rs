@@ -13,6 +13,7 @@ use model::volumes::{UNREPORTED, VolumeRef};
 use model::{Allocation, Answer, Change, GroupId, GroupSpec, GroupState, InstanceRef, Millis};
 use tokio::time::Instant;
 
+use crate::chance::one_in;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
 use crate::provider::LocalData;
@@ -24,10 +25,6 @@ const UNHEALTHY_FOR: u64 = 10;
 /// Long enough for a restart, a successor and a change of leader.
 const LONG_OUTAGE: u64 = 80;
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(400);
-
-fn one_in(n: u64) -> bool {
-    raft::between(1, n) == 1
-}
 
 fn any<T: Clone>(all: &[T]) -> Option<T> {
     all.get(raft::between(0, all.len().saturating_sub(1) as u64) as usize).cloned()

@@ -151,6 +151,18 @@ pub enum Protection {
     TeardownSettles,
     /// That wait starts again while a control-plane machine exists, because its manager may create machines.
     TeardownOutlastsManagers,
+    /// A change of a cluster's fixed fields is refused.
+    FixedFields,
+    /// A change of a cluster is refused while one of its requirements is unmet.
+    Requirements,
+    /// A cluster cannot be orphaned or pruned.
+    ClusterStays,
+    /// A change that is refused halfway is undone.
+    AtomicApply,
+    /// An object's declaration is refused if the object is not at its `if_revision`.
+    IfRevision,
+    /// The simulated operators expand a file with the stored cluster's `Resolved`.
+    ResolvedStays,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -226,6 +238,17 @@ pub const OF_STACKS: [(&str, &[Protection]); 16] = [
     ("create-first", &[Protection::CreateFirst]),
     ("restore-hold", &[Protection::RestoreHold]),
     ("adopted-hold", &[Protection::AdoptedHold]),
+];
+
+/// The failpoints that the simulation of cluster files notices.
+pub const OF_CLUSTERS: [(&str, &[Protection]); 7] = [
+    ("fixed-fields", &[Protection::FixedFields]),
+    ("requirements", &[Protection::Requirements]),
+    ("cluster-stays", &[Protection::ClusterStays]),
+    ("atomic-apply", &[Protection::AtomicApply]),
+    ("if-revision", &[Protection::IfRevision]),
+    ("resolved-stays", &[Protection::ResolvedStays]),
+    ("pool-prune-waits", &[Protection::PruneWaits]),
 ];
 
 /// Those that real processes can leave out, in the same way.

@@ -7,6 +7,7 @@ use super::object_state::ObjectState;
 use crate::access::secret::SecretName;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{Change, Declaration, Verb};
+use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, ObjectKey};
 use crate::objects::ObjectSpec;
 use crate::objects::change::ObjectDeclaration;
@@ -45,7 +46,7 @@ impl State {
     /// Refuses to orphan or prune a cluster. Its `Resolved` would be lost, and without that its file no longer describes its machines.
     pub(super) fn check_cluster_stays(&self, object: &ObjectState) -> Result<(), Refusal> {
         let key = &object.spec.key;
-        if self.level < 5 || !is_cluster(key) || object.deleting {
+        if self.level < 5 || !is_cluster(key) || object.deleting || is_left_out(Protection::ClusterStays) {
             return Ok(());
         }
         Err(ObjectRefusal::Invalid.because(format!(
@@ -77,7 +78,11 @@ impl State {
         if new.groups.first() != old.groups.first() {
             return Err(invalid(key, "the control plane cannot move to another group"));
         }
-        let required = check_change(&old, &new).map_err(|it| invalid(key, it))?;
+        let required = match check_change(&old, &new) {
+            Err(_) if is_left_out(Protection::FixedFields) => return Ok(()),
+            Ok(_) if is_left_out(Protection::Requirements) => return Ok(()),
+            checked => checked.map_err(|it| invalid(key, it))?,
+        };
         let mut unmet = required.difference(&declaration.confirmed).filter(|it| !self.meets(**it));
         let Some(requirement) = unmet.next() else { return Ok(()) };
         let remedy = match requirement.confirmed_by() {

@@ -10,6 +10,7 @@ use crate::access::secret;
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::{Declaration, Origin, Verb};
 use crate::event::Kind;
+use crate::failpoints::{Protection, is_left_out};
 use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
@@ -26,7 +27,9 @@ impl State {
     ) -> Answer {
         let before = self.clone();
         change(self, context).unwrap_or_else(|refusal| {
-            *self = before;
+            if !is_left_out(Protection::AtomicApply) {
+                *self = before;
+            }
             context.events.clear();
             Answer::Refused(refusal)
         })
@@ -76,7 +79,9 @@ impl State {
     ) -> Result<(), Refusal> {
         let (key, stored) = (&item.spec.key, self.objects.get(&item.spec.key).cloned());
         let revision = stored.as_ref().map_or(Revision(0), |it| it.revision);
-        if let Some(expected) = item.if_revision.filter(|it| *it != revision) {
+        if let Some(expected) = item.if_revision.filter(|it| *it != revision)
+            && !is_left_out(Protection::IfRevision)
+        {
             let what =
                 format!("{} is at revision {revision}, but revision {expected} was expected", key.path());
             return Err(ObjectRefusal::Conflict.because(what));

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::instance::{Behaviour, Instance};
 use super::limits::Limits;
 use super::local_data::LocalData;
+use super::orchestrator::Orchestrator;
 use super::site::Site;
 
 /// One effect that a manager has asked for.
@@ -59,6 +60,8 @@ pub(crate) struct Provider {
     pub(crate) site: Option<Site>,
     /// Set if workloads store data on the machines' own disks.
     pub(crate) local_data: Option<LocalData>,
+    /// Set if the machines belong to a `cluster`.
+    pub(crate) orchestrator: Option<Orchestrator>,
 
     // What exists.
     pub(crate) instances: Vec<Instance>,

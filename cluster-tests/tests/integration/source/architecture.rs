@@ -117,7 +117,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("infrakit-cluster-tests", &["infrakit-model", "infrakit-api", "infrakit-spi", "infrakit-autoscale"]),
-    ("infrakit-sim", &["infrakit-model", "infrakit-raft", "infrakit-manager"]),
+    (
+        "infrakit-sim",
+        &["infrakit-model", "infrakit-raft", "infrakit-spi", "infrakit-cluster-expand", "infrakit-manager"],
+    ),
 ];
 
 /// Every plugin.
