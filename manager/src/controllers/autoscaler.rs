@@ -82,6 +82,13 @@ impl<W: World> Controller<W> for AutoscalerController {
             ));
             return Ok(Status::new(String::new(), items));
         }
+        if let Some(id) = self.spec.groups.iter().find(|id| context.state.is_size_taken_back(id)) {
+            let message =
+                format!("group/{id} has a fixed size now, and this autoscaler is about to be pruned");
+            items.push(Progress::Converging.of("size", message));
+            context.wake_in(COUNTDOWN_INTERVAL);
+            return Ok(Status::new(String::new(), items));
+        }
         let view = |id| context.group(id).ok_or_else(|| format!("group/{id} does not exist"));
         let views: Vec<_> = self.spec.groups.iter().map(view).collect::<Result<_, _>>()?;
         let signals = self.signals.read(&self.spec, &views, &records, context);

@@ -21,6 +21,18 @@ impl State {
         self.objects.iter().find(|(_, it)| it.spec.relations.claims.contains(&claim)).map(|(key, _)| key)
     }
 
+    /// Whether one apply has set the group's `Size`, and is about to prune the object that controls that size. A resize by the object
+    /// would outlast the object, and leave the group at a size that no spec has.
+    pub fn is_size_taken_back(&self, id: &GroupId) -> bool {
+        let Some(controller) = self.size_controller(id) else { return false };
+        let group = ObjectKey::group(id);
+        self.group(id).is_some_and(|it| !it.spec.size_limits.keeps_size)
+            && self
+                .prunes
+                .values()
+                .any(|it| it.keys.contains(controller) && it.successors.contains_key(&group))
+    }
+
     pub(super) fn resize_for_object(
         &mut self,
         context: &mut Context<'_>,
@@ -31,6 +43,9 @@ impl State {
         let group = self.groups.get(id).ok_or_else(|| Refusal::NotFound { group: id.clone() })?;
         if group.spec.allocation != Allocation::Size(resize.from) {
             return Err(conflict("was resized meanwhile"));
+        }
+        if self.level >= 5 && resize.to != resize.from && self.is_size_taken_back(id) {
+            return Err(conflict("has a fixed size now"));
         }
         if !resize.park.is_empty() && group.care.preserved.len() + resize.park.len() > MOST_PRESERVED {
             return Err(conflict("has too many preserved instances"));

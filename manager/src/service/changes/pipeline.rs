@@ -242,7 +242,11 @@ impl Service {
     async fn group_warnings(&self, checked: &Checked) -> Vec<Vec<String>> {
         let all = checked.groups.iter().zip(self.script_warnings(checked).await).map(|(item, of_script)| {
             let Spec::Group(spec) = &item.spec;
-            of_script.into_iter().chain(sizes::autoscaler_warning(&checked.base.state, spec)).collect()
+            let autoscaler = checked.base.state.size_controller(&spec.id);
+            let mut pruned = checked.prune.iter().flat_map(|it| &it.keys);
+            let is_fixed = !spec.size_limits.keeps_size && pruned.any(|(key, _)| Some(key) == autoscaler);
+            let of_size = sizes::autoscaler_warning(&checked.base.state, spec).filter(|_| !is_fixed);
+            of_script.into_iter().chain(of_size).collect()
         });
         all.collect()
     }

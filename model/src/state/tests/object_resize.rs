@@ -1,8 +1,8 @@
 //! An object resizes a group.
 
 use super::*;
-use crate::command::{MemberOrder, Order};
-use crate::objects::change::{GroupResize, ObjectReport, ReportedChanges};
+use crate::command::{MemberOrder, Order, Origin};
+use crate::objects::change::{GroupResize, ObjectReport, PruneRequest, ReportedChanges};
 use crate::objects::{self, ObjectSpec, Relations};
 
 fn member(machine: &Machine, id: &str) -> crate::InstanceRef {
@@ -11,6 +11,10 @@ fn member(machine: &Machine, id: &str) -> crate::InstanceRef {
 
 fn web(machine: &Machine) -> &GroupState {
     machine.state.group(&"web".into()).expect("the group exists")
+}
+
+fn origin() -> Origin {
+    Origin { apply_set: "site".to_owned(), ..Origin::default() }
 }
 
 /// `web` has the members `i0` and `i1`, and `pool/owner` claims its size.
@@ -33,7 +37,7 @@ fn with_owner() -> Machine {
         prune: None,
         objects: objects.into(),
         groups: Vec::new(),
-        origin: Default::default(),
+        origin: origin(),
     });
     machine
 }
@@ -103,4 +107,25 @@ fn protecting_a_member_that_is_being_removed_restores_the_size() {
     assert!(matches!(machine.apply(order(Order::Restart)), Answer::Refused(_)));
     assert_eq!(machine.apply(order(Order::Protect)), Answer::Done);
     assert_eq!((web(&machine).desired(), web(&machine).staying()), (2, 2));
+}
+
+#[test]
+fn an_object_that_awaits_its_prune_cannot_undo_the_size_that_the_apply_has_set() {
+    for (keeps_size, expected) in [(false, 2), (true, 3)] {
+        let mut machine = with_owner();
+        machine.state.level = 5;
+        let mut group = spec("web", Allocation::Size(2));
+        group.size_limits.keeps_size = keeps_size;
+        let owner = objects::key("pool/owner").expect("a key");
+        let answer = machine.apply(Change::DeclareObjects {
+            renames: Default::default(),
+            prune: Some(PruneRequest { keys: vec![(owner, Revision(1))], allow_data_loss: false }),
+            objects: Vec::new(),
+            groups: vec![Declaration::of(group)],
+            origin: origin(),
+        });
+        assert!(matches!(answer, Answer::Committed(_)), "{answer:?}");
+        resize(&mut machine, "pool/owner", sized(2, 3));
+        assert_eq!(web(&machine).desired(), expected);
+    }
 }
