@@ -92,14 +92,16 @@ class Operator:
             case "plan":
                 return self.save_plan(fields) or self.command("apply", "--plan", self.home / "plan", *yes)
             case "curl":
-                return self.post(self.text(fields), confirm=self.confirmations(self.text(fields)) if accepts else [])
+                return self.post(self.text(fields), **self.consent(self.text(fields)) if accepts else {})
             case "rendered":
                 text = self.render(fields)
-                return self.post(text, applySet="cluster/prod", confirm=self.confirmations(text) if accepts else [])
+                return self.post(text, applySet="cluster/prod", confirm=self.consent(text)["confirm"] if accepts else [])
         raise ValueError(path)
 
-    def confirmations(self, text):
-        return [it["code"] for it in self.plan(text)["needs"] if it["metBy"] == "user"]
+    def consent(self, text):
+        """The fields with which an apply accepts the plan for `text`."""
+        plan = self.plan(text)
+        return {"planDigest": plan["planDigest"], "confirm": [it["code"] for it in plan["needs"] if it["metBy"] == "user"]}
 
     def spec(self, name):
         return self.api.ok("GET", f"/v1/objects/{name}/spec.json")

@@ -110,3 +110,7 @@ class Pools:
             (with_pool(Updating={"MaxSurge": "many"}), "Workers.more.Updating.MaxSurge"),
         ]:
             self.operator.refuses(with_pool() | fields, words, [path])
+        # Applying a saved plan is the consent to its deletions.
+        if path != "plan":
+            workers = {name: it for name, it in with_pool()["Workers"].items() if name != "general"}
+            self.operator.refuses({"Workers": workers}, "prod-general", [path])

@@ -56,10 +56,10 @@ class BrowserOperator(Operator):
 
 
 @contextmanager
-def running_cluster(key, open_tab):
+def running_cluster(key, open_tab, **instance_properties):
     properties = {
         "Swarm": {},
-        "Provider": {"Plugin": NAME, "Properties": {"size": "small"}},
+        "Provider": {"Plugin": NAME, "Properties": {"size": "small"} | instance_properties},
         "ControlPlane": {"Size": 3} | WITHOUT_MANAGERS,
         "Workers": {"batch": {"Size": 1}, "general": {"Size": 2}},
         "Access": {"SSHKey": key},
@@ -83,7 +83,7 @@ def running_cluster(key, open_tab):
 
 @pytest.fixture
 def pools(tmp_path, open_tab):
-    with running_cluster(new_key(tmp_path / "key"), open_tab) as started:
+    with running_cluster(new_key(tmp_path / "key"), open_tab, password="planted-value") as started:
         yield started
 
 
@@ -101,6 +101,7 @@ def test_the_editor_starts_from_the_file_and_shows_only_what_changes(pools):
     tab = operator.tab
     text = operator.open_editor().input_value()
     assert re.findall(r"^\w+", text, re.MULTILINE) == ["kind", "metadata", "properties"]
+    assert "password: HIDDEN-" in text
     operator.review(text)
     expect(tab.main.get_by_role("heading", level=2)).to_have_text(["Spec file", "Unchanged"])
 
@@ -108,10 +109,14 @@ def test_the_editor_starts_from_the_file_and_shows_only_what_changes(pools):
     expect(tab.main.get_by_role("heading", level=2)).to_have_text(["Spec file", "cluster/prod", "group/prod-general", "Unchanged"])
     expect(tab.card("cluster/prod")).to_contain_text("Size: 4")
     expect(tab.card("cluster/prod")).not_to_contain_text("Resolved")
+    assert "planted-value" not in tab.page.content()
+    viewed = operator.managers.client("viewer").ok("POST", "/v1/plan", json={"text": text.replace("Size: 2", "Size: 4")})
+    assert [it["name"] for it in viewed["diffs"]] == ["group/prod-general", "cluster/prod"], viewed
     check(tab, "editor/resized")
     assert operator.apply_reviewed(accepts=False) is None
     operator.properties["Workers"]["general"] = {"Size": 4}
     pools.settled()
+    assert operator.command("plan", operator.write({}), "--detailed-exitcode") is None
     expect(tab.card("Worker pools")).to_contain_text("4 of 4 ready")
 
 
