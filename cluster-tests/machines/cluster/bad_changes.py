@@ -7,6 +7,8 @@ from topology import STATE
 
 # Longer than a good machine needs, and much shorter than the default.
 HEALTHY_DEADLINE = "3m"
+# The step `start the manager` prints the manager's errors when it gives up, after five minutes.
+LONGER_DEADLINES = {"manager-port": "7m"}
 FLAG = [{"name": "profilng", "value": "false"}]
 
 
@@ -57,7 +59,7 @@ def try_change(cluster, name, cost=0, meanwhile=None):
     say(f"bad change {name}")
     good = cluster.read()
     fields, cause = changes(cluster)[name]
-    updating = good["ControlPlane"].get("Updating", {}) | {"HealthyDeadline": HEALTHY_DEADLINE}
+    updating = good["ControlPlane"].get("Updating", {}) | {"HealthyDeadline": LONGER_DEADLINES.get(name, HEALTHY_DEADLINE)}
     return survive(cluster, changed(good, "ControlPlane", Updating=updating, **fields), good, cause, cost, meanwhile)
 
 

@@ -44,7 +44,14 @@ def from_release(cluster, program):
         # 0.5.0 has no firewall there.
         cluster.sources = []
     with laptop_with(program):
-        cluster.ensure()
+        cluster.init()
+        spec = cluster.read()
+        if cluster.is_kubernetes:
+            # 0.5.0 installs the distribution's containerd.
+            del spec["Kubernetes"]["Properties"]["Install"]["Runtime"]
+        cluster.write(spec)
+        cluster.create()
+        cluster.ensure_database()
         cluster.databases.ensure(data_events.CERTIFICATES, cluster.servers(CONTROL_PLANE)[-1])
     before = cluster.identities()
     if cluster.provider != "ssh":
