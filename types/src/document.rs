@@ -3,6 +3,7 @@
 pub mod conform;
 mod diagnose;
 mod encoding;
+mod group_templates;
 pub mod json;
 pub mod manifest;
 pub mod notes;

@@ -1,7 +1,6 @@
 //! The configuration of a member.
 
 mod fingerprint;
-mod reader;
 
 use crate::part::Part;
 
