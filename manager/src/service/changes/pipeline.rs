@@ -244,8 +244,9 @@ impl Service {
             let Spec::Group(spec) = &item.spec;
             let autoscaler = checked.base.state.size_controller(&spec.id);
             let mut pruned = checked.prune.iter().flat_map(|it| &it.keys);
-            let is_fixed = !spec.size_limits.keeps_size && pruned.any(|(key, _)| Some(key) == autoscaler);
-            let of_size = sizes::autoscaler_warning(&checked.base.state, spec).filter(|_| !is_fixed);
+            // A spec with `Min` and `Max` sets no size that an autoscaler could undo.
+            let is_safe = spec.size_limits.keeps_size || pruned.any(|(key, _)| Some(key) == autoscaler);
+            let of_size = sizes::autoscaler_warning(&checked.base.state, spec).filter(|_| !is_safe);
             of_script.into_iter().chain(of_size).collect()
         });
         all.collect()
