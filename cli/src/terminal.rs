@@ -47,7 +47,7 @@ async fn confirm(effect: &str, name: &str) -> Result<(), Failure> {
     let interrupted = interrupted()?;
     eprint!("{effect}.\nType `{name}` to continue: ");
     let _ = std::io::stderr().flush();
-    // Whoever is asked may press Ctrl-C instead, so the terminal is read on a thread of its own.
+    // The user may press Ctrl-C instead, so a separate thread reads the terminal.
     let reading = tokio::task::spawn_blocking(|| {
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer).map(|_| answer)

@@ -1,4 +1,4 @@
-//! `infrakit bootstrap`: makes this machine the first manager of a cluster that makes all others.
+//! `infrakit bootstrap`: turns this machine into the first manager, which then provisions the others.
 
 mod boot;
 mod configured;
@@ -9,6 +9,7 @@ mod plugins;
 mod seat;
 mod secrets;
 mod seed;
+pub mod user_data;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,7 @@ use crate::spec::declared::Declared;
 use crate::{console, exit, wording};
 use boot::Boot;
 use flavors::LocalFlavors;
-use follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
+use follow::{FIRST_MANAGER, STATUS_TIMEOUT, answered, declare, grown};
 use outside::Outside;
 use seat::Seat;
 
@@ -128,7 +129,7 @@ pub async fn run(declared: &Declared, options: Options, until: Instant) -> Resul
     let there: BTreeSet<&str> = status.groups.iter().map(|group| group.id.as_str()).collect();
     let missing = declared.without(&there);
     if missing.specs.iter().any(|spec| spec.id == seat.group.id) {
-        // Whose boot script was not run by this command is of a cluster that was there before.
+        // If this command has not run the boot script, the manager belongs to a cluster that existed before.
         let me = me.as_ref().filter(|_| boot.is_done()).ok_or_else(|| {
             Failure::new("a different cluster is already running on this machine")
                 .cause(format!("that cluster has groups, but not `{}`", seat.group.id))
@@ -212,7 +213,7 @@ async fn prepare(
     Ok(prepared)
 }
 
-/// The boot script that its flavor makes for the member of a group with this number, from 0 on.
+/// The boot script that the flavor generates for the member with this number, counted from 0.
 pub async fn init_of(
     group: &GroupSpec,
     sequence: u32,
@@ -254,13 +255,13 @@ fn local_manager(host: Option<&str>, is_installed: bool) -> String {
     named_host(host).map_or_else(default, str::to_owned)
 }
 
-/// Whether this machine is a manager of a cluster that is on its way: a later one, or the first after its state was lost.
+/// Whether the manager on this machine already has groups. It is then a later manager, or the first one after `--state-dir` was lost.
 async fn has_groups(client: &Client) -> bool {
-    let status = client.clone().with_deadline(ANSWERS_WITHIN).status().await;
+    let status = client.clone().with_deadline(STATUS_TIMEOUT).status().await;
     status.is_ok_and(|status| !status.groups.is_empty())
 }
 
-/// Gives the instance of this machine the tags by which its group takes it for a member, unless it has them.
+/// Tags this machine's instance as a member of its group, unless it already has those tags.
 async fn adopt(me: &pb::Node, seat: &Seat<'_>, tags: &Tags, directory: &Directory) -> Result<(), Failure> {
     let group = &seat.group.id;
     if me.instance.is_empty() {

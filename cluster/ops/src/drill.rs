@@ -45,7 +45,8 @@ pub async fn run(original: ClusterFile, options: &Options) -> Result<Outcome, Fa
     let mut file = copy::of(&original, options.spare_hosts.as_deref(), options.with_add_ons)?;
     cleanup::warn_of_earlier_drills()?;
     let junit = options.junit.as_deref().filter(|_| !options.dry_run);
-    let (mut results, began) = (Results::new(&original.name, &file), Instant::now());
+    let mut results = Results::new(&original.name, &file);
+    let began = Instant::now();
     // An unwritable path must not show only after an hour, and an earlier report must not pass for this one.
     junit.map_or(Ok(()), |it| std::fs::write(it, "").map_err(home::cannot_use(it)))?;
     let (account, plan) = match check(&mut file).await {
@@ -104,7 +105,8 @@ fn interruption() -> Result<impl Future<Output = ()>, Failure> {
         signal(kind)
             .map_err(|it| Failure::new("cannot install the drill's signal handlers").cause(it.to_string()))
     };
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
     let mut hangup = listen(SignalKind::hangup())?;
     // Under nohup, the output is no terminal, and the drill is meant to continue.
     let has_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());

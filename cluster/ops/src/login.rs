@@ -30,7 +30,8 @@ const FIREWALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// `updates_firewall` is the flag `--update-firewall`.
 pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Failure> {
     let _lock = home::lock(&file.name)?;
-    let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
+    let account = Account::open(&file).await?;
+    let mut record = Record::load(&file.name)?;
     let assets = account.list().await?;
     session::check_account(&file, &record, &assets).await?;
     if updates_firewall {
@@ -95,7 +96,8 @@ async fn update_firewall(file: &ClusterFile, account: &Account, assets: &[Asset]
                 &json!(it.instance.id.as_str()).to_string(),
             )
         };
-        let (spec, began) = (spi::instance_spec_from_json(&own().fold(spec, fill))?, Instant::now());
+        let spec = spi::instance_spec_from_json(&own().fold(spec, fill))?;
+        let began = Instant::now();
         while let Err(error) = account
             .plugin
             .reconfigure(firewall.plugin.subtype(), &firewall.instance.id, &spec, &spec, &Call::default())
@@ -133,7 +135,8 @@ pub async fn update_credentials(mut file: ClusterFile, host: Option<&str>) -> Re
     let client = client_of(&file.name, host).await?;
     let (applied, _) = stored(&client, &file.name).await?;
     // With the credentials of another account, the managers would take every machine for lost.
-    let (id, account) = (client.status().await?.cluster, Account::open(&file).await?);
+    let id = client.status().await?.cluster;
+    let account = Account::open(&file).await?;
     let mut machines = account.machines().await?;
     machines.retain(|it| it.owner() == id);
     if machines.is_empty() {
@@ -148,7 +151,8 @@ pub async fn update_credentials(mut file: ClusterFile, host: Option<&str>) -> Re
         credentials::store_access_key(&client, Some(backups)).await?;
     }
     // Only `apply` checks a changed list of hosts.
-    (file.cluster.resolved, file.plugin.files) = (applied.cluster.resolved, applied.plugin.files);
+    file.cluster.resolved = applied.cluster.resolved;
+    file.plugin.files = applied.plugin.files;
     let missed = file.credentials()?.distribute(&file, &client).await?;
     if !missed.is_empty() {
         return Err(Failure::new("cannot update the provider credentials on some managers")

@@ -54,7 +54,8 @@ pub(super) async fn run(args: DrillArgs, global: &Global) -> Result<u8, Failure>
 
 fn print(results: &Results, format: Format) -> Result<(), Failure> {
     let mut value = json!(results);
-    (value["passed"], value["seconds"]) = (json!(results.has_passed()), json!(results.seconds()));
+    value["passed"] = json!(results.has_passed());
+    value["seconds"] = json!(results.seconds());
     if output::object(format, "ClusterDrill", value)? {
         return Ok(());
     }

@@ -236,7 +236,8 @@ fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> Stri
     let usual = has.machine_types.iter().copied().filter(|it| !in_stock.iter().any(|cheap| cheap == it));
     let types = Vec::from_iter(in_stock.iter().map(String::as_str).chain(usual).map(scalar)).join(", ");
     let machine = field("Type", (!has.machine_types.is_empty()).then_some(&format!("[{types}]")));
-    let (name, key) = (scalar(name), scalar(&key_path(args.ssh_key.as_ref())));
+    let name = scalar(name);
+    let key = scalar(&key_path(args.ssh_key.as_ref()));
     let backups = backups_line(args);
     format!(
         "# `infrakit explain cluster` describes the fields.

@@ -39,7 +39,7 @@ pub(super) struct Connection {
     master: tokio::sync::Mutex<Option<Child>>,
 }
 
-pub fn cannot_start(error: io::Error) -> Failure {
+pub(crate) fn cannot_start(error: io::Error) -> Failure {
     Failure::new("cannot run OpenSSH's client")
         .cause(error.to_string())
         .remedy("install it, as with `apt install openssh-client`")

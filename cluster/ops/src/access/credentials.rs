@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{Client, proto as pb};
+use api::Client;
 use cluster_backup::local::Durability;
 use cluster_backup::managers::fetch_key;
 use cluster_backup::store::{AccessKey, Store};
@@ -11,13 +11,13 @@ use model::objects::cluster::{BackupLocation, Backups};
 use super::backup_key;
 use super::home::{cannot_use, create_directory};
 use crate::failure::Failure;
-use crate::managers::requests::request_id;
+use crate::managers::requests::set_secret;
 use crate::{console, exit};
 
 /// Not AWS's own variables, or the cluster would silently get its operator's credentials.
 const VARIABLES: [&str; 2] = ["INFRAKIT_BACKUP_ACCESS_KEY_ID", "INFRAKIT_BACKUP_SECRET_ACCESS_KEY"];
 
-pub fn access_key() -> Result<AccessKey, Failure> {
+pub(crate) fn access_key() -> Result<AccessKey, Failure> {
     let key = VARIABLES.map(|it| spi::credential::variable(it).unwrap_or_default());
     if key.iter().any(String::is_empty) {
         return Err(Failure::usage("the bucket in Backups.To needs an access key")
@@ -27,7 +27,7 @@ pub fn access_key() -> Result<AccessKey, Failure> {
 }
 
 /// The refusal of a new `Backups.To`.
-pub fn lost_with_machine(directory: &str, why: &str) -> Failure {
+pub(crate) fn lost_with_machine(directory: &str, why: &str) -> Failure {
     Failure::new(format!("Backups.To: the backups in {directory} would be lost with their machine"))
         .cause(why)
         .remedy("name a bucket or a mounted network file system, or remove To to keep local backups")
@@ -35,7 +35,7 @@ pub fn lost_with_machine(directory: &str, why: &str) -> Failure {
 }
 
 /// Checks what can be checked from this machine, and notes if the backups would be lost with the cluster.
-pub async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), Failure> {
+pub(crate) async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), Failure> {
     let Some(spec) = spec else {
         console::note("the file has `Backups: none`, so the cluster's state is lost with its control plane");
         return Ok(());
@@ -63,8 +63,7 @@ pub(crate) fn secrets_for(spec: Option<&Backups>) -> impl Iterator<Item = (Strin
 /// Gives the cluster [those secrets](secrets_for).
 pub(crate) async fn store_access_key(client: &Client, spec: Option<&Backups>) -> Result<(), Failure> {
     for (name, value) in secrets_for(spec) {
-        let request = pb::SetSecretRequest { request_id: request_id(), name, value };
-        client.call(async |it| it.secrets().set(request.clone()).await).await?;
+        set_secret(client, name, value).await?;
     }
     Ok(())
 }

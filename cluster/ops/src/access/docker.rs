@@ -72,8 +72,8 @@ pub fn check() -> Result<(), Failure> {
 
 /// Points the context at a control-plane machine.
 pub async fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Failure> {
-    let (path, text) =
-        (home::directory(logins.name)?.join(HOST_FILE), logins.config(&alias(logins.name), machine, None)?);
+    let path = home::directory(logins.name)?.join(HOST_FILE);
+    let text = logins.config(&alias(logins.name), machine, None)?;
     if home::read(&path)? == text {
         return Ok(());
     }
@@ -86,7 +86,7 @@ pub async fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Fa
 }
 
 /// Docker takes everything that arrives for the engine's reply, and no option of ssh bypasses the login shell.
-pub async fn warn_of_login_output(remote: &Remote) {
+pub(crate) async fn warn_of_login_output(remote: &Remote) {
     if remote.has_login_output().await.unwrap_or(false) {
         let SshLogin { user, address, .. } = &remote.login;
         console::warn(&format!(
@@ -98,7 +98,8 @@ pub async fn warn_of_login_output(remote: &Remote) {
 
 /// Returns the name of the context.
 pub fn add(cluster: &str) -> Result<String, Failure> {
-    let (directory, alias) = (home::directory(cluster)?, alias(cluster));
+    let directory = home::directory(cluster)?;
+    let alias = alias(cluster);
     let word = |path: PathBuf| quoted(&path).map(|_| shell_quote(&path.to_string_lossy()));
     // ssh runs the command before it reads the next line, so it gets a machine that still exists.
     let text = format!(

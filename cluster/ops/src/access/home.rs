@@ -85,7 +85,7 @@ pub struct Record {
     pub tunnel: Option<[u16; 2]>,
 }
 
-pub fn cannot_use(path: &Path) -> impl Fn(io::Error) -> Failure {
+pub(crate) fn cannot_use(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::new(format!("cannot use {}", path.display())).cause(error.to_string())
 }
 
@@ -96,20 +96,20 @@ pub fn directory(name: &str) -> Result<PathBuf, Failure> {
 }
 
 /// Has one directory for each drill whose copy may still exist.
-pub fn drills() -> Result<PathBuf, Failure> {
+pub(crate) fn drills() -> Result<PathBuf, Failure> {
     let path = contexts::config_dir()?.join("drills");
     std::path::absolute(&path).map_err(cannot_use(&path))
 }
 
-pub fn is_drill(name: &str) -> bool {
+pub(crate) fn is_drill(name: &str) -> bool {
     drills().is_ok_and(|it| it.join(name).exists())
 }
 
-pub fn create_directory(path: &Path) -> Result<(), Failure> {
+pub(crate) fn create_directory(path: &Path) -> Result<(), Failure> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(cannot_use(path))
 }
 
-pub fn remove_directory(path: &Path) -> Result<(), Failure> {
+pub(crate) fn remove_directory(path: &Path) -> Result<(), Failure> {
     match std::fs::remove_dir_all(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(cannot_use(path)(error)),
         _ => Ok(()),
@@ -141,7 +141,7 @@ fn link_target(path: &Path) -> PathBuf {
 /// Fails unless this user may change the file or the directory, or may create it if it is missing.
 pub(super) fn check_writable(path: &Path) -> io::Result<()> {
     let target = std::path::absolute(link_target(path))?;
-    let is_missing = |it: &Path| it.metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+    let is_missing = |it: &Path| it.metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
     let existing = target.ancestors().find(|it| !is_missing(it)).unwrap_or(&target);
     Ok(rustix::fs::access(existing, rustix::fs::Access::WRITE_OK)?)
 }
@@ -181,7 +181,7 @@ pub(super) fn in_home(path: &str) -> Result<PathBuf, Failure> {
 }
 
 /// `NAME`, `NAME-2`, `NAME-3` and so on: the first that is usable.
-pub fn first_name(name: &str, is_usable: impl Fn(&str) -> bool) -> String {
+pub(crate) fn first_name(name: &str, is_usable: impl Fn(&str) -> bool) -> String {
     let mut names = std::iter::once(name.to_owned()).chain((2..1000).map(|it| format!("{name}-{it}")));
     names.find(|it| is_usable(it)).unwrap_or_else(|| format!("{name}-{:x}", rand::random::<u64>()))
 }
@@ -191,7 +191,9 @@ pub(super) fn own_program() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_else(|_| "infrakit".into());
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut installed = std::env::split_paths(&path).map(|it| it.join("infrakit"));
-    installed.find(|it| it.is_absolute() && it.canonicalize().is_ok_and(|it| it == own)).unwrap_or(own)
+    installed
+        .find(|it| it.is_absolute() && it.canonicalize().is_ok_and(|target| target == own))
+        .unwrap_or(own)
 }
 
 /// The value of `XDG_CONFIG_HOME` with which that program finds the cluster.
@@ -226,7 +228,7 @@ impl Record {
         }
     }
 
-    pub fn has_abandoned(&self, owner: &str) -> bool {
+    pub(crate) fn has_abandoned(&self, owner: &str) -> bool {
         self.abandoned.iter().any(|it| it == owner)
     }
 

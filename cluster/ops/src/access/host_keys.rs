@@ -17,7 +17,7 @@ const CONFIRMED: &str = "host_keys";
 /// Release 0.5.0 stored keys here, in ssh's format.
 const KNOWN_HOSTS: &str = "known_hosts";
 /// What ssh prints if it does not accept a host key.
-pub const REFUSAL: &str = "Host key verification failed";
+pub(crate) const REFUSAL: &str = "Host key verification failed";
 /// In the message about a refused key, this precedes `NAME=FINGERPRINT`.
 const TRUST_COMMAND: &str = "infrakit cluster trust FILE";
 
@@ -37,7 +37,10 @@ pub fn confirm(directory: &Path, instance: &str, key: Fingerprint) -> Result<(),
 }
 
 /// Runs `clear`, which removes a cluster's directory, and puts the confirmed keys back.
-pub fn keep_through(directory: &Path, clear: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+pub(crate) fn keep_through(
+    directory: &Path,
+    clear: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let path = directory.join(CONFIRMED);
     let confirmed = home::read(&path)?;
     clear()?;

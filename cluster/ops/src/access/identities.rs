@@ -106,7 +106,7 @@ impl<'a> Identities<'a> {
     fn add_configured(&mut self, keys: &[PublicKey]) {
         let mut files = values(SETTINGS.as_deref().unwrap_or_default(), "identityfile").map(in_home);
         if let Some(file) =
-            files.find(|it| it.is_file() && public_half(it).is_ok_and(|it| keys.contains(&it)))
+            files.find(|it| it.is_file() && public_half(it).is_ok_and(|key| keys.contains(&key)))
         {
             self.files.push(file);
             self.is_usable = true;
@@ -158,7 +158,9 @@ impl<'a> Identities<'a> {
 }
 
 /// Reads a `.pub` file or `authorized_keys`. The inner error follows the file's name.
-pub fn read_public_file(path: &Path) -> std::io::Result<Result<Vec<AuthorizedKey>, spi::ssh_keys::KeyError>> {
+pub(crate) fn read_public_file(
+    path: &Path,
+) -> std::io::Result<Result<Vec<AuthorizedKey>, spi::ssh_keys::KeyError>> {
     let bytes = spi::read_limited(path, MAX_KEY_FILE_BYTES)?;
     if bytes.len() > MAX_KEY_FILE_BYTES {
         return Err(std::io::ErrorKind::FileTooLarge.into());
@@ -173,7 +175,7 @@ fn public_files_in_home(keys: &[PublicKey]) -> Vec<PathBuf> {
         entries.map(|it| it.key).any(|it| keys.contains(&it))
     };
     let files = std::fs::read_dir(in_home("~/.ssh")).into_iter().flatten().flatten().map(|it| it.path());
-    files.filter(|it| it.extension().is_some_and(|it| it == "pub")).filter(has_key).collect()
+    files.filter(|it| it.extension().is_some_and(|suffix| suffix == "pub")).filter(has_key).collect()
 }
 
 /// Asks ssh-keygen, which refuses what ssh refuses.

@@ -10,7 +10,7 @@ use super::{home, yaml_edit};
 use crate::exit;
 use crate::failure::Failure;
 
-pub const EXEC_API: &str = "client.authentication.k8s.io/v1";
+pub(crate) const EXEC_API: &str = "client.authentication.k8s.io/v1";
 const LISTS: [&str; 3] = ["clusters", "users", "contexts"];
 
 /// The files that kubectl merges. There is at least one.
@@ -140,7 +140,7 @@ impl Kubeconfigs {
         self.target().path.clone()
     }
 
-    pub fn has_entry(&self) -> bool {
+    pub(crate) fn has_entry(&self) -> bool {
         self.own().is_some()
     }
 
@@ -168,7 +168,8 @@ impl Kubeconfigs {
                 .all(|config| LISTS.iter().flat_map(|it| entries(config, it)).all(|it| it["name"] != name))
         };
         let name = self.own().map_or_else(|| home::first_name(cluster, is_free), |it| it.1);
-        let current = configs().find_map(|it| it["current-context"].as_str().filter(|it| !it.is_empty()));
+        let current =
+            configs().find_map(|config| config["current-context"].as_str().filter(|name| !name.is_empty()));
         let before = &self.target().config;
         let mut config = before.clone();
         let mut put = |list: &str, key: &str, fields: Value| {
@@ -348,8 +349,8 @@ unknown: *shared
         std::fs::write(&target, others).unwrap();
         std::os::unix::fs::symlink(&target, &first).unwrap();
         std::fs::write(&second, "users: [{name: prod-2}]").unwrap();
-        let (before, open) =
-            (read(&first).unwrap(), || Kubeconfigs::of(vec![first.clone(), second.clone()], "prod").unwrap());
+        let before = read(&first).unwrap();
+        let open = || Kubeconfigs::of(vec![first.clone(), second.clone()], "prod").unwrap();
         for server in ["b:1", "c:1"] {
             assert_eq!(open().save("prod", server, &json!("CA")).unwrap().as_deref(), Some("prod-3"));
             assert_eq!(

@@ -25,6 +25,8 @@ use super::host_keys::{self, HostKeys};
 use crate::exit;
 use crate::failure::Failure;
 
+/// sshd refuses more than ten concurrent logins.
+pub(crate) const MAX_CONCURRENT_LOGINS: usize = 8;
 /// The name of the machine in the generated configuration.
 pub(super) const ALIAS: &str = "infrakit-machine";
 pub(super) const USER_CONFIG: &str = "Match all\nInclude ~/.ssh/config\n";
@@ -55,8 +57,10 @@ pub struct Logins<'a> {
 }
 
 /// A path as an argument in `ssh_config`.
-pub fn quoted(path: &Path) -> Result<String, Failure> {
-    let text = path.to_str().filter(|it| !it.contains(|it: char| "\"\\%$".contains(it) || it.is_control()));
+pub(crate) fn quoted(path: &Path) -> Result<String, Failure> {
+    let text = path
+        .to_str()
+        .filter(|text| !text.contains(|letter: char| "\"\\%$".contains(letter) || letter.is_control()));
     let unusable = || Failure::usage(format!("ssh cannot use the path {}", path.display()));
     text.map(|it| format!("\"{it}\""))
         .ok_or_else(|| unusable().remedy("use one without quotes, `\\`, `%` and `$`"))
@@ -92,7 +96,7 @@ impl Logins<'_> {
     }
 
     /// The host key that answers at a machine's address. This does not log in. Unlike `ssh-keyscan`, it uses the user's proxy.
-    pub async fn presented_host_key(&self, machine: &Description) -> Result<Fingerprint, Failure> {
+    pub(crate) async fn presented_host_key(&self, machine: &Description) -> Result<Fingerprint, Failure> {
         let remote = self.remote(machine, None)?;
         let refuse_all = format!("-oKnownHostsCommand={}", HostKeys::none(machine).command());
         let mut ssh = remote.ssh(&["-T", "-oBatchMode=yes", "-oControlPath=none", &refuse_all]);
@@ -174,7 +178,10 @@ impl Logins<'_> {
     }
 
     /// The first of these machines that accepts a login.
-    pub async fn first_reachable<'m>(&self, machines: &'m [Description]) -> Result<&'m Description, Failure> {
+    pub(crate) async fn first_reachable<'m>(
+        &self,
+        machines: &'m [Description],
+    ) -> Result<&'m Description, Failure> {
         let mut last = Failure::new("the control plane has no machine").exit(exit::NOT_FOUND);
         for machine in machines {
             match async { self.remote(machine, None)?.run(":").await }.await {
@@ -218,23 +225,23 @@ impl Remote {
     }
 
     /// Whether the login shell prints text before a command's output.
-    pub async fn has_login_output(&self) -> Result<bool, Failure> {
+    pub(crate) async fn has_login_output(&self) -> Result<bool, Failure> {
         let (login_output, _) = self.pipe("true", stream::empty().boxed_local()).await?;
         Ok(!login_output.is_empty())
     }
 
     /// Writes a program, completely or not at all.
-    pub async fn upload(&self, bytes: Vec<u8>, path: &str) -> Result<(), Failure> {
+    pub(crate) async fn upload(&self, bytes: Vec<u8>, path: &str) -> Result<(), Failure> {
         self.upload_stream(bytes.len() as u64, stream::iter([Ok(bytes)]).boxed_local(), path).await
     }
 
-    pub async fn upload_stream(&self, size: u64, input: Input<'_>, path: &str) -> Result<(), Failure> {
+    pub(crate) async fn upload_stream(&self, size: u64, input: Input<'_>, path: &str) -> Result<(), Failure> {
         let script = r#"trap "rm -f $0.$$" EXIT; umask 022; mkdir -p ${0%/*}; cat >$0.$$; chmod 755 $0.$$; [ $(wc -c <$0.$$) = $1 ]; sync $0.$$; mv $0.$$ $0"#;
         self.pipe(&format!("sh -ec {} {path} {size}", shell_quote(script)), input).await.map(drop)
     }
 
     /// The local command that runs `command` as root on the machine. Its output has to pass through [`without_login_output`].
-    pub fn as_root(&self, command: &str) -> Command {
+    pub(crate) fn as_root(&self, command: &str) -> Command {
         let sudo = if self.login.user == "root" { "" } else { "sudo -n " };
         let mut ssh = self.ssh(&["-T", "-oBatchMode=yes"]);
         // With `exec`, the login shell cannot print anything after the command.
@@ -315,7 +322,7 @@ fn last_lines(messages: &[u8]) -> String {
 }
 
 /// The output of a command from [`Remote::as_root`], without what the login shell has printed.
-pub fn without_login_output(output: Chunks<'_>) -> Chunks<'_> {
+pub(crate) fn without_login_output(output: Chunks<'_>) -> Chunks<'_> {
     let mark = format!("{OUTPUT_MARK}\n").into_bytes();
     // Until the mark is found, this has the latest bytes, in which it may have begun.
     let mut pending = Some(Vec::new());
@@ -337,7 +344,8 @@ pub fn without_login_output(output: Chunks<'_>) -> Chunks<'_> {
 /// `nohup` the proxy keeps it open. A process group of its own would cut the proxy off from the terminal.
 async fn output_of(mut child: Child) -> std::io::Result<Output> {
     let (mut output, mut errors) = child.stdout.take().zip(child.stderr.take()).expect("both are piped");
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
     let status = {
         let mut read_errors = pin!(errors.read_to_end(&mut stderr));
         let mut exit = pin!(async { tokio::try_join!(child.wait(), output.read_to_end(&mut stdout)) });
@@ -362,7 +370,8 @@ mod tests {
         let mut config = NamedTempFile::new().unwrap();
         let proxy = format!("nohup sh -c 'while [ -e {} ]; do sleep 0.1; done'", config.path().display());
         writeln!(config, "ConnectTimeout 1\nProxyCommand {proxy}").unwrap();
-        let (address, user) = ("127.0.0.1".to_owned(), "root".to_owned());
+        let address = "127.0.0.1".to_owned();
+        let user = "root".to_owned();
         let login = SshLogin { address, port: 22, user, host_key: None, jump: None };
         let connection = Connection::to("behind a proxy".to_owned()).unwrap();
         let remote = Remote { login, config, connection, jump: None, prompts: false };

@@ -1,4 +1,4 @@
-//! The boot script of the first manager: that of every other one, run here, and no more than once at a time.
+//! Runs the boot script of the first manager on this machine. A lock prevents concurrent runs.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -19,14 +19,14 @@ use crate::failure::Failure;
 const LINES: usize = 12;
 const SECRETS: &str = "secrets.json";
 
-/// The directory that says what was done on this machine.
+/// The directory that records the progress on this machine.
 pub(crate) struct Boot {
     directory: PathBuf,
     /// Locked as long as this command or its boot script runs.
     lock: File,
 }
 
-/// What the flavors made for this machine.
+/// What the flavors have generated for this machine.
 pub(crate) struct Prepared {
     pub(crate) init: String,
     /// What stands for the join placeholders in `init`.
@@ -37,7 +37,7 @@ pub(crate) struct Prepared {
 }
 
 impl Boot {
-    /// Waits until no other command or boot script is at work.
+    /// Waits until no other command or boot script holds the lock.
     pub(crate) async fn open(directory: &Path, steps: &mut Steps) -> Result<Self, Failure> {
         let cannot = |error: io::Error| {
             Failure::new(format!("cannot write to {}", directory.display()))
@@ -81,7 +81,7 @@ impl Boot {
         }
     }
 
-    /// The tags that the instance of this machine is to have.
+    /// The tags that this machine's instance needs.
     pub(crate) fn tags(&self) -> Result<Tags, Failure> {
         let path = self.directory.join("tags.json");
         let read = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
@@ -112,7 +112,7 @@ impl Boot {
         }
     }
 
-    /// Runs the script. When this process dies, it goes on, and the next call waits for it.
+    /// Runs the script. If this process dies, the script continues, and the next command waits for it.
     pub(crate) async fn run(&self, prepared: &Prepared, peers: &str) -> Result<(), Failure> {
         let cannot = |error: io::Error| {
             Failure::new("cannot run the boot script on this machine").cause(error.to_string()).remedy(
@@ -134,7 +134,7 @@ impl Boot {
         spi::write_atomically(&self.directory.join(SECRETS), secrets, 0o600).map_err(cannot)?;
         let log = File::create(self.log()).map_err(cannot)?;
         let status = Command::new("/bin/sh")
-            // The lock is the input of this shell, and not that of what the script leaves running. The umask is that of
+            // This shell holds the lock as its input, so daemons that the script starts do not inherit the lock. The umask is that of
             // cloud-init, which runs the same script on the other machines.
             .args(["-c", r#"umask 022; "$@" </dev/null && : >"$0""#])
             .arg(self.directory.join("done"))
@@ -144,7 +144,7 @@ impl Boot {
             .stdin(self.lock.try_clone().map_err(cannot)?)
             .stderr(log.try_clone().map_err(cannot)?)
             .stdout(Stdio::from(log))
-            // Ctrl-C ends this program, and nothing halfway.
+            // Ctrl-C must not interrupt the script halfway.
             .process_group(0)
             .status()
             .await
@@ -152,9 +152,9 @@ impl Boot {
         if status.success() {
             return Ok(());
         }
-        let said = std::fs::read(self.log()).unwrap_or_default();
-        let said = String::from_utf8_lossy(&said);
-        let lines: Vec<&str> = said.trim_end().lines().collect();
+        let output = std::fs::read(self.log()).unwrap_or_default();
+        let output = String::from_utf8_lossy(&output);
+        let lines: Vec<&str> = output.trim_end().lines().collect();
         Err(Failure::new(format!("the boot script failed on this machine: {status}"))
             .cause(lines[lines.len().saturating_sub(LINES)..].join("\n"))
             .remedy(format!(
@@ -164,7 +164,7 @@ impl Boot {
     }
 }
 
-/// Who runs the script: as its first line says, with at most one argument; a shell without one.
+/// The interpreter in the script's first line, with at most one argument. The default is `/bin/sh`.
 fn interpreter(script: &str) -> Result<(&str, Option<&str>), Failure> {
     let first = script.lines().next().unwrap_or_default();
     if let Some(line) = first.strip_prefix("#!") {

@@ -60,7 +60,8 @@ impl ConfiguredPlugins {
         command.envs(setup.environment.iter().map(|(name, value)| (name, moved(value))));
         let log = files.path().join(".log");
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(File::create(&log).map_err(cannot)?);
-        let (mut process, began) = (command.process_group(0).spawn().map_err(cannot)?, Instant::now());
+        let mut process = command.process_group(0).spawn().map_err(cannot)?;
+        let began = Instant::now();
         while !plugins.keys().all(|it| directory.join(it).exists()) {
             if process.try_wait().map_err(cannot)?.is_some() {
                 return Err(failure(std::fs::read_to_string(log).map_err(cannot)?.trim().to_owned()));

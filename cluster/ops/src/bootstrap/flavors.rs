@@ -140,7 +140,8 @@ impl<'a> LocalFlavors<'a> {
 
     /// Prepares this machine like any other member of its group.
     pub(crate) async fn prepare(&self, seat: &Seat<'_>, sequence: u32) -> Result<Prepared, Failure> {
-        let (group, part) = (seat.group, &seat.group.template.flavor);
+        let group = seat.group;
+        let part = &seat.group.template.flavor;
         let of_flavor = |error: spi::Error| {
             let failure = Failure::from(spi::Error { message: self.redact(&error.message), ..error });
             let what =

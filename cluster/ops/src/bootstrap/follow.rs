@@ -11,10 +11,10 @@ use crate::failure::Failure;
 use crate::managers::growth::Growth;
 use crate::spec::declared::Declared;
 
-/// How long a manager that is there may take to say so.
-pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// How long the manager may take to lead, after the boot script has started it.
-const STARTS_WITHIN: Duration = Duration::from_secs(60);
+/// How long a running manager may take to return its status.
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the manager may take to become the leader, after the boot script has started it.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first manager of every cluster.
 pub(crate) const FIRST_MANAGER: u64 = 1;
 
@@ -37,10 +37,10 @@ pub(crate) async fn answered(
     until: Instant,
     steps: &mut Steps,
 ) -> Result<pb::ClusterStatus, Failure> {
-    let until = until.min(Instant::now() + STARTS_WITHIN);
+    let until = until.min(Instant::now() + START_TIMEOUT);
     loop {
         let why = match client.status().await {
-            // Before that, the leader itself is no member yet.
+            // A node without a name is not registered yet, and that includes the leader.
             Ok(status) if status.outage.is_none() && status.nodes.iter().all(|it| !it.name.is_empty()) => {
                 return Ok(status);
             }
@@ -59,7 +59,7 @@ pub(crate) async fn answered(
     }
 }
 
-/// Follows the cluster until everything is there; says what there is.
+/// Waits until every group and every manager is ready. Returns a summary.
 pub(crate) async fn grown(
     client: &Client,
     seat: &Seat<'_>,
@@ -72,7 +72,7 @@ pub(crate) async fn grown(
             Ok(status) if status.outage.is_none() => {
                 growth = Growth::of(&status, seat.group.allocation.count())
             }
-            // Another one may be about to lead.
+            // An election may be in progress.
             Ok(_) => {}
             Err(error) if error.code == Code::Unavailable => {}
             Err(error) => return Err(error.into()),

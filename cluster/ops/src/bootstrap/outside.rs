@@ -1,5 +1,5 @@
-//! A machine that is no member of the cluster that it makes. A manager runs on it until one of the group has joined, and
-//! leaves: from then on the others have everything that it knew.
+//! Bootstraps from a machine that will not be part of the cluster. A temporary manager runs on it until a manager of the group
+//! has joined and replicated the state, and then leaves.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use model::text::Form;
 use serde::{Deserialize, Serialize};
 
 use super::boot::Boot;
-use super::follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
+use super::follow::{FIRST_MANAGER, STATUS_TIMEOUT, answered, declare, grown};
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
 use super::{secrets, seed};
@@ -28,10 +28,10 @@ use crate::managers::requests::request_id;
 use crate::managers::{temporary, token_login};
 use crate::spec::declared::Declared;
 
-/// The name of the manager here.
+/// The name of the temporary manager.
 const NAME: &str = "outside";
-/// How long the manager may take to end after it has left.
-const ENDS_WITHIN: Duration = Duration::from_secs(15);
+/// How long the temporary manager may take to exit after it has left.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The files of the temporary manager on this machine.
 struct LocalFiles {
@@ -49,7 +49,7 @@ struct Login {
     context: String,
 }
 
-/// What is told of this machine.
+/// The flags that apply to `--outside`.
 pub(crate) struct Outside {
     pub(crate) state_dir: PathBuf,
     /// Where managers may answer already.
@@ -67,14 +67,14 @@ impl Outside {
     pub(crate) async fn run(&self, declared: &Declared, until: Instant) -> Result<String, Failure> {
         let seat = Seat::outside(&declared.specs)?;
         let mut steps = console::steps();
-        // Another call may be at work.
+        // Another command may be running.
         let _held = Boot::open(&self.state_dir, &mut steps).await?;
         let kept =
             LocalFiles { data: self.state_dir.join("manager"), login: self.state_dir.join("login.json") };
         // Only the cluster can tell whether the manager has left: an interrupted call may have deleted part of its data.
         let (client, context) = match kept.without_us(&seat).await {
             Some(there) => there,
-            None => made(self, declared, &seat, &kept, until, &mut steps).await?,
+            None => run_temporary_manager(self, declared, &seat, &kept, until, &mut steps).await?,
         };
         let _ = std::fs::remove_dir_all(&kept.data);
         let status = client.status().await?;
@@ -98,19 +98,19 @@ impl LocalFiles {
         serde_json::from_slice(&std::fs::read(&self.login).ok()?).ok()
     }
 
-    /// The cluster that has this group, if it does without this machine.
+    /// The cluster that has this group, if the temporary manager has left it.
     async fn without_us(&self, seat: &Seat<'_>) -> Option<(Client, String)> {
         let login = self.read()?;
         let client = contexts::load(&login.context).ok()??.client().ok()?;
-        let status = client.clone().with_deadline(ANSWERS_WITHIN).status().await.ok()?;
+        let status = client.clone().with_deadline(STATUS_TIMEOUT).status().await.ok()?;
         let has_group = status.groups.iter().any(|group| group.id == seat.group.id.as_str());
         let has_left = status.nodes.iter().all(|node| node.id != FIRST_MANAGER);
         let is_it = status.cluster == login.cluster && has_group && !status.nodes.is_empty() && has_left;
         is_it.then_some((client, login.context))
     }
 
-    /// Logs this user in to the cluster whose manager runs here, unless that was done. It is the default one, unless there
-    /// is another.
+    /// Logs this user in to the temporary manager's cluster, unless an earlier run has done that. The context becomes the default
+    /// if there is none.
     async fn log_in(&self, cluster: &str, here: &Client, at: &str) -> Result<(String, Context), Failure> {
         if let Some(login) = self.read().filter(|it| it.cluster == cluster)
             && let Some(context) = contexts::load(&login.context)?
@@ -123,14 +123,13 @@ impl LocalFiles {
         };
         let request = pb::CreateTokenRequest {
             role: model::Role::Admin.to_string(),
-            lasts_ms: Some(TOKEN_LASTS.as_millis() as u64),
+            lasts_ms: Some(TOKEN_LIFETIME.as_millis() as u64),
             once: true,
             ..Default::default()
         };
         let token = token_login::create_token(request, here).await?;
-        let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
-        let (context, _) =
-            token_login::log_in_and_save(at, &token, user.as_deref().unwrap_or("bootstrap"), &name).await?;
+        let user = token_login::user_name("bootstrap");
+        let (context, _) = token_login::log_in_and_save(at, &token, &user, &name).await?;
         let login = Login { cluster: cluster.to_owned(), context: name.clone() };
         let written = serde_json::to_vec(&login)
             .map_err(std::io::Error::from)
@@ -142,8 +141,8 @@ impl LocalFiles {
     }
 }
 
-/// Runs a manager here until one of the group has taken its place; gives the way to that one.
-async fn made(
+/// Runs the temporary manager until a manager of the group has replaced it. Returns a client and the name of its context.
+async fn run_temporary_manager(
     of: &Outside,
     declared: &Declared,
     seat: &Seat<'_>,
@@ -199,7 +198,7 @@ async fn made(
         secrets::store(&of.secrets, &here).await?;
         declare(&declared.without(&there), &here, steps).await?;
         let save = |managers: &str| {
-            // Should this machine be lost from now on, the way to the others is known.
+            // From now on, the context reaches the cluster without the temporary manager.
             context.managers = managers.to_owned();
             contexts::save(&name, &context)
         };
@@ -215,30 +214,30 @@ async fn made(
         biased;
         result = &mut gives_way => {
             let _ = stop.send(());
-            let _ = tokio::time::timeout(ENDS_WITHIN, finished).await;
+            let _ = tokio::time::timeout(EXIT_TIMEOUT, finished).await;
             result
         }
-        // Whoever has left ends by himself, and the others may have to elect a leader before they say so.
+        // A manager that has left exits by itself, possibly before the others have elected a leader that confirms its removal.
         ended = &mut finished => match ended {
             _ if is_leaving.get() => gives_way.await,
             Ok(()) => Err(Failure::new("the temporary manager on this machine stopped unexpectedly")),
-            // It had left when this was interrupted, or the others gave it up meanwhile.
+            // The manager had already left before an interruption, or the others have removed it since.
             Err(error) => kept.without_us(seat).await.ok_or_else(|| Failure::from(error)),
         },
     }
 }
 
 /// How long the token for this user is valid.
-const TOKEN_LASTS: Duration = Duration::from_secs(600);
+const TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 
 /// Where the manager listens, and where others reach it.
-fn place(told: Option<&str>, seat: &Seat<'_>) -> Result<(String, String), Failure> {
-    if let Some(told) = told {
-        let port = told.rsplit_once(':').map_or(told, |(_, port)| port);
-        let is_own = told.parse::<SocketAddr>().is_ok_and(|it| seat::is_of_this_machine(it.ip()));
-        // Behind a translation of addresses it has another one.
-        let listen = if is_own { told.to_owned() } else { format!("0.0.0.0:{port}") };
-        return Ok((listen, told.to_owned()));
+fn place(given: Option<&str>, seat: &Seat<'_>) -> Result<(String, String), Failure> {
+    if let Some(given) = given {
+        let port = given.rsplit_once(':').map_or(given, |(_, port)| port);
+        let is_own = given.parse::<SocketAddr>().is_ok_and(|it| seat::is_of_this_machine(it.ip()));
+        // Behind NAT, the advertised address is not a local one.
+        let listen = if is_own { given.to_owned() } else { format!("0.0.0.0:{port}") };
+        return Ok((listen, given.to_owned()));
     }
     let towards = seat.addresses().next().unwrap_or(address::ELSEWHERE);
     let own = address::towards(towards).ok_or_else(|| {
@@ -250,8 +249,8 @@ fn place(told: Option<&str>, seat: &Seat<'_>) -> Result<(String, String), Failur
     Ok((own.clone(), own))
 }
 
-/// Waits until at least one of the group votes, and everybody who was told to ask here has joined. The addresses of those
-/// that vote are kept as soon as they change.
+/// Waits until at least one manager of the group votes, and every provisioned one has joined. `keep` gets the voters' addresses
+/// whenever they change.
 async fn joined(
     client: &Client,
     seat: &Seat<'_>,
@@ -284,7 +283,7 @@ async fn joined(
             return Ok(Ok(()));
         }
         let waits = group.waits.first().map_or(String::new(), |it| it.message.clone());
-        // Others are attempted, and wait for the first one to make the Swarm, or whatever theirs is.
+        // The other slots wait until the first machine has initialized the orchestrator.
         let there = group.slots.iter().filter(|slot| !slot.instance.is_empty()).count();
         let text = format!("{there} of {} managers are provisioned, {} voting", group.desired, voters.len());
         steps.waits(&text, &waits);
@@ -313,7 +312,7 @@ async fn leave(client: &Client, until: Instant, steps: &mut Steps) -> Result<(),
     .await
 }
 
-/// Asks until there is an answer. A leader that cannot be reached is waited for.
+/// Repeats `ask` until it has a result, also while no leader is reachable.
 async fn again_until<T>(
     until: Instant,
     mut ask: impl AsyncFnMut() -> Result<Result<T, (String, String)>, api::Error>,

@@ -14,11 +14,12 @@ use super::configured::ConfiguredPlugins;
 use crate::failure::Failure;
 use crate::plugins::local::{plugin_options, plugins_dir, serve_built_in};
 use crate::plugins::served;
+use crate::spec::resolve::temporary_directory;
 
-/// The flavors that this program has: one may use another.
+/// All built-in flavors are started, because one flavor may call another.
 const FLAVORS: [&str; 4] = ["vanilla", "combo", "swarm", "kubernetes"];
 
-/// They are there as long as this is.
+/// The plugins run until this is dropped.
 pub(crate) struct Plugins {
     directory: TempDir,
     serving: Vec<spi::Running>,
@@ -26,11 +27,11 @@ pub(crate) struct Plugins {
 }
 
 impl Plugins {
-    /// The flavors of this program, and whatever runs on this machine. Of the other kinds that are named, those are
-    /// started that are built in and do not run.
+    /// Starts the built-in flavors, and links to the plugins that run on this machine. Also starts each built-in plugin in `named` that
+    /// is not running.
     ///
-    /// `first`: the first member of the group of managers. Its engine is asked about a Swarm, unless the options name
-    /// another one: its boot script starts it.
+    /// `first` is the first member of the manager group. The Swarm flavor calls that member's Docker engine, unless the options name
+    /// another engine.
     ///
     /// `boot`: the boot data of that group, whose `BootService.Manager` configures plugins too.
     pub(crate) async fn serve(
@@ -40,8 +41,7 @@ impl Plugins {
         boot: Option<&BootData>,
         directory_of_others: Option<&Path>,
     ) -> Result<Self, Failure> {
-        let directory = tempfile::tempdir()
-            .map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
+        let directory = temporary_directory()?;
         let mut all = plugin_options(options)?;
         let setup =
             boot.and_then(|data| data.settings.manager.as_ref().map(|it| (it, manager::plugins(data, it))));
@@ -60,7 +60,7 @@ impl Plugins {
             .unwrap_or_default();
         let mut known: BTreeSet<String> = FLAVORS.into_iter().map(str::to_owned).collect();
         for other in others {
-            // What a plugin that was killed leaves is none.
+            // A killed plugin leaves its socket behind.
             let is_dead = other.is_local() && UnixStream::connect(&other.address).is_err();
             if is_dead || known.contains(&other.name) {
                 continue;
@@ -71,14 +71,14 @@ impl Plugins {
                 }
                 false => other.address,
             };
-            // A link to a socket is no plugin.
+            // Discovery ignores symbolic links, so a file holds the address.
             let entry = plugins.directory().join(format!("{}.listen", other.name));
             std::fs::write(&entry, address).map_err(|error| {
                 Failure::new(format!("cannot write {}", entry.display())).cause(error.to_string())
             })?;
             known.insert(other.name);
         }
-        // The engine of a flavor is not the provider of machines.
+        // The option `host` names the flavor's Docker engine, and must not reach an instance plugin.
         all.remove("host");
         if let Some((setup, mut entries)) = setup {
             entries.retain(|name, _| known.insert((*name).to_owned()));

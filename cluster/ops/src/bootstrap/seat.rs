@@ -9,24 +9,24 @@ use model::{Allocation, GroupSpec};
 use crate::exit;
 use crate::failure::Failure;
 
-/// The port of managers, unless they are told another.
+/// The default port of a manager.
 pub(crate) const PORT: u16 = 7701;
 
 #[derive(Debug)]
 pub(crate) struct Seat<'a> {
-    /// The group that makes managers.
+    /// The manager group.
     pub(crate) group: &'a GroupSpec,
-    /// The name of this machine in it, if its members have names.
+    /// This machine's logical ID, if the group has logical IDs.
     pub(crate) logical_id: Option<&'a LogicalId>,
 }
 
 impl<'a> Seat<'a> {
-    pub(crate) fn of_this_machine(specs: &'a [GroupSpec], told: Option<&str>) -> Result<Self, Failure> {
-        let is_own = |id: &LogicalId| match told {
-            Some(told) => id.as_str() == told,
+    pub(crate) fn of_this_machine(specs: &'a [GroupSpec], given: Option<&str>) -> Result<Self, Failure> {
+        let is_own = |id: &LogicalId| match given {
+            Some(given) => id.as_str() == given,
             None => id.as_str().parse().is_ok_and(is_of_this_machine),
         };
-        Self::find(specs, told, is_own)
+        Self::find(specs, given, is_own)
     }
 
     /// A machine that is no member of any group.
@@ -45,12 +45,12 @@ impl<'a> Seat<'a> {
 
     fn find(
         specs: &'a [GroupSpec],
-        told: Option<&str>,
+        given: Option<&str>,
         is_own: impl Fn(&LogicalId) -> bool,
     ) -> Result<Self, Failure> {
         let group = the_managers(specs)?;
         let Allocation::LogicalIds(ids) = &group.allocation else {
-            return match told {
+            return match given {
                 None => Ok(Self { group, logical_id: None }),
                 Some(_) => Err(Failure::usage(format!(
                     "--logical-id cannot be used: group `{}` has no LogicalIDs",
@@ -59,10 +59,10 @@ impl<'a> Seat<'a> {
             };
         };
         let mut own = ids.iter().filter(|id| is_own(id));
-        match (own.next(), own.next(), told) {
+        match (own.next(), own.next(), given) {
             (Some(id), None, _) => Ok(Self { group, logical_id: Some(id) }),
-            (None, _, Some(told)) => Err(Failure::usage(format!(
-                "--logical-id {told} is not among the LogicalIDs of group `{}`",
+            (None, _, Some(given)) => Err(Failure::usage(format!(
+                "--logical-id {given} is not among the LogicalIDs of group `{}`",
                 group.id
             ))),
             (None, _, None) => Err(Failure::usage(format!(
@@ -82,7 +82,7 @@ impl<'a> Seat<'a> {
         }
     }
 
-    /// The tags by which the group takes the instance of this machine for a member.
+    /// The tags with which the group adopts this machine's instance.
     pub(crate) fn tags(&self) -> Tags {
         let mut tags = Tags::from([
             (tags::GROUP.to_owned(), self.group.id.to_string()),
@@ -94,11 +94,11 @@ impl<'a> Seat<'a> {
         tags
     }
 
-    /// Where managers may be: as told, or where the members of the group will be. The list must not be empty, so the last resort
-    /// is the first manager's `own` address, at which no other cluster can answer.
-    pub(crate) fn peers(&self, told: &[String], own: &str) -> String {
-        if !told.is_empty() {
-            return told.join(",");
+    /// Where managers may already run: at the given addresses, or else at those of the group's members. The list must not be empty,
+    /// so the last resort is the first manager's `own` address, at which no other cluster can answer.
+    pub(crate) fn peers(&self, given: &[String], own: &str) -> String {
+        if !given.is_empty() {
+            return given.join(",");
         }
         let peers: Vec<String> =
             self.addresses().map(|ip| std::net::SocketAddr::new(ip, PORT).to_string()).collect();
@@ -106,7 +106,7 @@ impl<'a> Seat<'a> {
     }
 }
 
-/// The group that makes managers.
+/// Finds the only manager group.
 fn the_managers(specs: &[GroupSpec]) -> Result<&GroupSpec, Failure> {
     let invalid = |what: String| Failure::new(what).exit(exit::INVALID_FILE);
     let mut groups = specs.iter().filter(|it| it.template.makes_managers());
@@ -171,8 +171,8 @@ mod tests {
         assert_eq!(seat.peers(&[], "own:1"), "203.0.113.1:7701,127.0.0.1:7701,203.0.113.3:7701");
         assert_eq!(seat.peers(&["a:1".into(), "b:2".into()], "own:1"), "a:1,b:2");
         assert_eq!(seat.tags()[tags::LOGICAL_ID], "127.0.0.1");
-        let told = Seat::of_this_machine(&specs, Some("203.0.113.3")).expect("it is told");
-        assert_eq!(told.logical_id.map(|id| id.as_str()), Some("203.0.113.3"));
+        let given = Seat::of_this_machine(&specs, Some("203.0.113.3")).expect("it is given");
+        assert_eq!(given.logical_id.map(|id| id.as_str()), Some("203.0.113.3"));
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn what_makes_no_quorum_or_no_managers_is_refused() {
-        for (allocation, told, why) in [
+        for (allocation, given, why) in [
             ("{Size: 4}", None, "`managers` has an even number of members (4)"),
             (
                 "{LogicalIDs: ['203.0.113.1', '203.0.113.2', '203.0.113.3']}",
@@ -196,7 +196,7 @@ mod tests {
             ("{LogicalIDs: ['127.0.0.1', '127.0.0.2', '203.0.113.3']}", None, "several members"),
             ("{LogicalIDs: [a, b, c]}", Some("d"), "is not among the LogicalIDs"),
         ] {
-            let failure = Seat::of_this_machine(&specs(allocation, ""), told).expect_err(why);
+            let failure = Seat::of_this_machine(&specs(allocation, ""), given).expect_err(why);
             assert!(failure.what.contains(why), "{}", failure.what);
         }
         let without = &specs("{Size: 3}", "")[..1];

@@ -9,7 +9,7 @@ use spi::SecretValues;
 
 use crate::exit;
 use crate::failure::Failure;
-use crate::managers::requests::request_id;
+use crate::managers::requests::set_secret;
 
 /// The properties of a part, with the values of the secrets that it references, and with these stand-ins for its join placeholders.
 pub(crate) fn fill(
@@ -55,12 +55,7 @@ pub(crate) async fn store(values: &SecretValues, client: &Client) -> Result<(), 
     }
     let stored = client.call(async |c| c.secrets().list(pb::ListSecretsRequest {}).await).await?.secrets;
     for (name, value) in values.iter().filter(|(name, _)| stored.iter().all(|it| it.name != **name)) {
-        let request = pb::SetSecretRequest {
-            request_id: request_id(),
-            name: name.clone(),
-            value: value.clone().into(),
-        };
-        client.call(async |c| c.secrets().set(request.clone()).await).await?;
+        set_secret(client, name.clone(), value.clone().into()).await?;
     }
     Ok(())
 }

@@ -66,7 +66,10 @@ fn choose<'a>(
     }
     let has_name = |it: &Description, name: &str| {
         it.id.as_str().rsplit(OF_CHOICE).next().and_then(|id| id.rsplit('/').next()) == Some(name)
-            || it.properties.as_ref().is_some_and(|it| it.as_json().contains(&Value::from(name).to_string()))
+            || it
+                .properties
+                .as_ref()
+                .is_some_and(|properties| properties.as_json().contains(&Value::from(name).to_string()))
     };
     let candidates = Vec::from_iter(all.iter().filter(|it| has_own_address(it)));
     let mut named = candidates
@@ -88,7 +91,7 @@ fn own_address(instance: &Description) -> Option<IpAddr> {
     let listed = Location::of(instance).addresses.into_iter().filter_map(|it| it.parse::<IpAddr>().ok());
     listed
         .filter(|it| !it.is_loopback() && seat::is_of_this_machine(*it))
-        .min_by_key(|it| !matches!(it, IpAddr::V4(it) if it.is_private()))
+        .min_by_key(|address| !matches!(address, IpAddr::V4(ipv4) if ipv4.is_private()))
 }
 
 /// The script that stands in for the stub. It begins at the first step each time, because the flavors have prepared the machine anew.

@@ -9,8 +9,9 @@ use model::{Description, GroupId, State, tags};
 
 use super::managers_view::{VolumeRecord, recorded_volumes};
 use super::old_machines::OldMachine;
-use super::repair::{self, MAX_CONCURRENT_LOGINS};
+use super::repair;
 use crate::access::home::Record;
+use crate::access::ssh::MAX_CONCURRENT_LOGINS;
 use crate::failure::Failure;
 use crate::provider::account::Asset;
 use crate::spec::file::ClusterFile;

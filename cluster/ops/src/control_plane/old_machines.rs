@@ -257,7 +257,8 @@ mod tests {
 
     #[test]
     fn no_record_hides_a_volume_and_an_empty_backup_proves_nothing() {
-        let (none, empty) = (VolumeRecord::new(), VolumeRecord::from([("1".to_owned(), Vec::new())]));
+        let none = VolumeRecord::new();
+        let empty = VolumeRecord::from([("1".to_owned(), Vec::new())]);
         let holding = VolumeRecord::from([("1".to_owned(), vec!["pv/db".to_owned()])]);
         let fate = |on_disk, current, backup| {
             machine(Access::Reachable, on_disk).with_records(current, backup).fate(&[])

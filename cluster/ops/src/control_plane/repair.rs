@@ -8,6 +8,7 @@ use spi::Location;
 use template::shell_quote;
 
 use crate::access::host_keys;
+use crate::access::ssh::MAX_CONCURRENT_LOGINS;
 use crate::backups::local_backup::LocalBackup;
 use crate::failure::Failure;
 use crate::provider::account::Asset;
@@ -16,8 +17,6 @@ use crate::{console, exit};
 
 const NODE_TAG: &str = "infrakit.kubernetes.node";
 const LINK_TAG: &str = "infrakit_link";
-/// sshd refuses more than ten concurrent logins.
-pub(crate) const MAX_CONCURRENT_LOGINS: usize = 8;
 
 /// The functions in the folder `repair`, followed by these commands.
 pub(crate) fn script(file: &ClusterFile, commands: &str) -> String {

@@ -23,7 +23,7 @@ const MAX_HOSTS_BYTES: usize = 1 << 20;
 fn field<'a>(value: &'a mut Value, path: &[&str]) -> &'a mut Value {
     path.iter().fold(value, |value, name| {
         let written =
-            value.as_object().and_then(|it| it.keys().find(|it| it.eq_ignore_ascii_case(name)).cloned());
+            value.as_object().and_then(|map| map.keys().find(|key| key.eq_ignore_ascii_case(name)).cloned());
         &mut value[written.unwrap_or_else(|| (*name).to_owned())]
     })
 }
@@ -65,7 +65,8 @@ pub(crate) fn of(
     spare_hosts: Option<&Path>,
     with_add_ons: bool,
 ) -> Result<ClusterFile, Failure> {
-    let (cluster, mut properties) = (&original.cluster, original.properties.clone());
+    let cluster = &original.cluster;
+    let mut properties = original.properties.clone();
     if !with_add_ons && matches!(cluster.orchestrator, Orchestrator::Kubernetes { has_cni: false, .. }) {
         return Err(Failure::usage(
             "with `CNI: none`, the drill's cluster needs your add-ons for its pod network",
@@ -155,7 +156,7 @@ fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Fail
         model::draft::to_document(&path.display().to_string(), &bytes, model::draft::hosts_schema())?;
     let hosts: Vec<Value> = serde_json::from_str(&parsed.json)
         .map_err(|_| invalid("the file is not a list of hosts".to_owned()))?;
-    let key = |it: &Value| it["host_key"].as_str().and_then(|it| PublicKey::of_host(it).ok());
+    let key = |host: &Value| host["host_key"].as_str().and_then(|text| PublicKey::of_host(text).ok());
     let endpoint = |it: &Value| (it["address"].clone(), it["port"].as_u64().unwrap_or(22));
     let is_taken = |it: &&Value| {
         original.cluster.provider.hosts.iter().any(|own| key(own) == key(it) || endpoint(own) == endpoint(it))

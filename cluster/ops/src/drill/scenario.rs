@@ -201,7 +201,8 @@ impl<'a> Scenario<'a> {
     }
 
     async fn until<T>(&mut self, what: &str, attempt: impl AsyncFn(&mut Self) -> Result<T, Failure>) -> T {
-        let (what, mut steps) = (format!("waiting until {what}"), console::steps());
+        let what = format!("waiting until {what}");
+        let mut steps = console::steps();
         loop {
             let why = match attempt(self).await {
                 Ok(result) => {
@@ -251,10 +252,11 @@ impl<'a> Scenario<'a> {
 
     /// The machines of a pool, once the provider lists exactly as many as it should have. This also finds a leaked machine.
     async fn machines(&mut self, pool: &NodePool) -> Vec<Description> {
-        let (group, size) = (group_name(&self.file.name, &pool.name), pool.size.min() as usize);
+        let group = group_name(&self.file.name, &pool.name);
+        let size = pool.size.min() as usize;
         let attempt = async |it: &mut Self| {
             let all = it.account.machines().await?.into_iter();
-            let all = Vec::from_iter(all.filter(|it| it.name() == group).map(|it| it.instance));
+            let all = Vec::from_iter(all.filter(|asset| asset.name() == group).map(|asset| asset.instance));
             if all.len() == size {
                 Ok(all)
             } else {
@@ -265,7 +267,8 @@ impl<'a> Scenario<'a> {
     }
 
     async fn destroy(&mut self, selects: impl Fn(&Asset) -> bool) -> Result<(), Failure> {
-        let (control_plane, until) = (self.file.control_plane(), Instant::now() + LONG.1);
+        let control_plane = self.file.control_plane();
+        let until = Instant::now() + LONG.1;
         self.session = None;
         teardown::destroy(
             self.account,
@@ -356,16 +359,18 @@ impl<'a> Scenario<'a> {
         let leader = nodes.into_iter().find(|it| it.role == "Leader" && !it.instance.is_empty());
         let leader = leader.ok_or_else(|| Failure::new("the managers report no leader"))?.instance;
         self.destroy(|it| it.instance.id.as_str() == leader).await?;
-        self.until_groups("another leader notices the loss", |_, it| {
-            slots(it).all(|it| it.instance != leader)
+        self.until_groups("another leader notices the loss", |_, groups| {
+            slots(groups).all(|slot| slot.instance != leader)
         })
         .await;
         Ok("another manager took over, and replaced the machine".to_owned())
     }
 
     async fn apply_bad_change(&mut self) -> Result<String, Failure> {
-        let (file, pool) = (self.file, self.pool());
-        let (group, before) = (group_name(&file.name, &pool.name), self.machines(pool).await);
+        let file = self.file;
+        let pool = self.pool();
+        let group = group_name(&file.name, &pool.name);
+        let before = self.machines(pool).await;
         match self.apply(&copy::with_bad_change(file, pool), &[CONSENT]).await {
             // Existing hosts are asked beforehand whether they can install the version.
             Err(failure) if failure.exit == exit::INVALID_FILE && file.blueprint.features().hosts => {

@@ -44,8 +44,15 @@ pub(crate) struct Workload<'a> {
 
 impl<'a> Workload<'a> {
     pub(crate) fn new(file: &'a ClusterFile, account: &'a Account) -> Self {
-        let (machine, turn, last_write, statistics, acknowledged) = Default::default();
-        Self { file, account, machine, turn, last_write, statistics, acknowledged }
+        Self {
+            file,
+            account,
+            machine: RefCell::default(),
+            turn: Cell::default(),
+            last_write: Cell::default(),
+            statistics: Cell::default(),
+            acknowledged: RefCell::default(),
+        }
     }
 
     fn script(&self, command: &str) -> String {
@@ -111,8 +118,9 @@ impl<'a> Workload<'a> {
 
     /// Since the last call.
     pub(crate) fn take_statistics(&self) -> Option<WriteStatistics> {
-        let (pause, it) = (self.last_write.get()?.elapsed().as_secs(), self.statistics.take());
-        Some(WriteStatistics { longest_pause_seconds: it.longest_pause_seconds.max(pause), ..it })
+        let pause = self.last_write.get()?.elapsed().as_secs();
+        let taken = self.statistics.take();
+        Some(WriteStatistics { longest_pause_seconds: taken.longest_pause_seconds.max(pause), ..taken })
     }
 
     /// Fails until the service runs and a write has succeeded after `since`. Returns how many acknowledged writes are missing.

@@ -26,7 +26,8 @@ pub struct Options {
 
 pub async fn run(mut file: ClusterFile, options: &Options) -> Result<String, Failure> {
     let _lock = home::lock(&file.name)?;
-    let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
+    let account = Account::open(&file).await?;
+    let mut record = Record::load(&file.name)?;
     let mut assets = account.list().await?;
     assets.retain(|it| !it.holds_data && !record.has_abandoned(it.owner()));
     session::check_account(&file, &record, &assets).await?;

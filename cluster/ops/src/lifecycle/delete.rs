@@ -83,8 +83,10 @@ async fn delete(
     file: &ClusterFile,
     stopped: &OnceCell<Vec<Description>>,
 ) -> Result<Outcome, Failure> {
-    let (name, _lock) = (&file.name, home::lock(&file.name)?);
-    let (mut account, mut record) = (Account::open(file).await?, Record::load(name)?);
+    let name = &file.name;
+    let _lock = home::lock(&file.name)?;
+    let mut account = Account::open(file).await?;
+    let mut record = Record::load(name)?;
     let tagged = account.list().await?;
     session::check_account(file, &record, &tagged).await?;
     // The name may belong to the winner of a concurrent creation, or the credentials to another account.

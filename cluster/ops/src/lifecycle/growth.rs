@@ -28,7 +28,8 @@ pub(crate) async fn follow(
 ) -> Result<(), Failure> {
     let control_plane = &file.control_plane();
     let mut refusals = Refusals::default();
-    let (mut shown, mut growth) = (BTreeMap::new(), Growth::default());
+    let mut shown = BTreeMap::new();
+    let mut growth = Growth::default();
     while Instant::now() < until {
         match read(client, control_plane).await {
             Ok((now, groups)) => {
@@ -101,7 +102,8 @@ pub(crate) async fn read(
     client: &Client,
     control_plane: &str,
 ) -> Result<(Growth, Vec<pb::Group>), api::Error> {
-    let (mut status, mut groups) = (client.status().await?, Vec::new());
+    let mut status = client.status().await?;
+    let mut groups = Vec::new();
     status.groups.retain(|it| !crate::managers::members::is_owned(it));
     status.groups.retain(|it| it.id == control_plane || it.state != "Paused");
     for group in &status.groups {
@@ -116,7 +118,8 @@ pub(crate) fn require_add_ons(growth: &mut Growth, groups: &[pb::Group]) {
     if growth.is_whole
         && let Some(unready) = conditions.find(|it| it.r#type == "AddOnsReady" && it.status != "True")
     {
-        (growth.is_whole, growth.waits) = (false, unready.message.clone());
+        growth.is_whole = false;
+        growth.waits = unready.message.clone();
     }
 }
 

@@ -280,7 +280,8 @@ impl Seed {
     /// The seed accepts the state only once. In a restore, the old control plane must be gone, because the orchestrator now starts.
     pub(crate) async fn hand_over(&self, steps: &mut Steps) -> Result<(), Failure> {
         steps.waits("handing over: uploading the state", "");
-        let (backup, key) = (self.authenticate().await?.0, raft::Key::draw());
+        let backup = self.authenticate().await?.0;
+        let key = raft::Key::draw();
         let files = write_commands([
             ("step-new-state", backup.seal(&key)),
             ("step-state-key", HEXLOWER.encode(key.expose()).into_bytes()),
@@ -317,7 +318,8 @@ impl Seed {
         let manager = host
             .parse::<IpAddr>()
             .map_or(format!("{host}:{MANAGER_PORT}"), |it| SocketAddr::new(it, MANAGER_PORT).to_string());
-        let (id, plugin) = (json!(self.machine.id.as_str()), json!(self.file.plugin.types[0]));
+        let id = json!(self.machine.id.as_str());
+        let plugin = json!(self.file.plugin.types[0]);
         let files = [
             ("managers", manager.into_bytes()),
             ("seed.yaml", format!("instance: {id}\ninstance-plugin: {plugin}\n").into_bytes()),
@@ -348,7 +350,8 @@ impl Seed {
     }
 
     async fn follow_until(&self, marker: &str, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
-        let (mut step, mut why) = (String::new(), String::new());
+        let mut step = String::new();
+        let mut why = String::new();
         while Instant::now() < until {
             match call(&self.remote, "probe").await.map(Probe) {
                 Ok(probe) if probe.has(marker) => return Ok(()),

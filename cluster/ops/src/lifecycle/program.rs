@@ -13,7 +13,7 @@ use object::{Endianness, ReadCache, ReadRef, elf};
 use spi::boot::{Architecture, BootService};
 
 use crate::access::home::cannot_use;
-use crate::control_plane::repair::MAX_CONCURRENT_LOGINS;
+use crate::access::ssh::MAX_CONCURRENT_LOGINS;
 use crate::failure::Failure;
 use crate::spec::file::ClusterFile;
 use crate::{console, exit};
@@ -45,7 +45,8 @@ pub(crate) struct Target {
 
 /// The system whose name is part of an image's, as in `ubuntu-24-04-x64` or `debian:13`.
 fn system_in(text: &str) -> Option<System> {
-    let plain = |it: &str| it.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "");
+    let plain =
+        |name: &str| name.to_ascii_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
     VERSIONS.systems.iter().find(|it| plain(text).contains(&plain(&it.name))).cloned()
 }
 
@@ -83,7 +84,9 @@ impl Target {
         };
         let answers = stream::iter(&file.cluster.provider.hosts).map(ask).buffered(MAX_CONCURRENT_LOGINS);
         let mut answers: Vec<_> = answers.filter_map(std::future::ready).collect().await;
-        if answers.iter().all(|(_, it)| it.as_ref().is_err_and(|it| it.exit == exit::UNREACHABLE))
+        if answers
+            .iter()
+            .all(|(_, answer)| answer.as_ref().is_err_and(|failure| failure.exit == exit::UNREACHABLE))
             && let Some((_, Err(failure))) = answers.pop()
         {
             return Err(failure);

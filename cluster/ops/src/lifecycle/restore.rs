@@ -44,7 +44,8 @@ pub struct Options {
 }
 
 pub async fn run(file: ClusterFile, options: &Options) -> Result<String, Failure> {
-    let (name, _lock) = (file.name.clone(), home::lock(&file.name)?);
+    let name = file.name.clone();
+    let _lock = home::lock(&file.name)?;
     let result = restore(file, options).await;
     if Record::load(&name)?.restores.is_none() {
         LocalBackup::remove(&name)?;
@@ -53,7 +54,8 @@ pub async fn run(file: ClusterFile, options: &Options) -> Result<String, Failure
 }
 
 async fn restore(mut file: ClusterFile, options: &Options) -> Result<String, Failure> {
-    let (mut account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
+    let mut account = Account::open(&file).await?;
+    let mut record = Record::load(&file.name)?;
     let assets = account.list().await?;
     let control_plane = account.control_plane_in(&assets);
     let has_seed = control_plane.iter().any(|it| it.id.as_str() == record.seed);

@@ -98,8 +98,9 @@ impl Restore {
 
     /// Whether the seed needs a host of the old control plane, because no other is free.
     pub(crate) fn is_in_place(&self, file: &ClusterFile) -> bool {
-        let has_no_spare =
-            |it: &OldMachine| it.instance.tags.get(tags::EXCLUSIVE).is_some_and(|it| it == "true");
+        let has_no_spare = |machine: &OldMachine| {
+            machine.instance.tags.get(tags::EXCLUSIVE).is_some_and(|value| value == "true")
+        };
         file.blueprint.features().hosts && self.old.iter().any(has_no_spare)
     }
 
@@ -156,7 +157,7 @@ impl Restore {
         if let Some(managers) = &managers {
             record.has_newer_volumes = newer_volumes::compare(&managers.volumes, &self.backup.managers.state);
         }
-        if managers.is_some_and(|it| it.applied.is_some_and(|it| it.cluster.backups.is_some())) {
+        if managers.and_then(|view| view.applied).is_some_and(|applied| applied.cluster.backups.is_some()) {
             take_last_backup(file, &machines, steps).await;
         }
         let destroyed = machines.iter().filter(|it| it.fate(self.consent()) == Fate::Destroy);

@@ -50,7 +50,8 @@ pub(crate) async fn create(
         flavors.push(serve_built_in(name, &account.plugins_dir, options).await?);
     }
     // The manager's socket is in its data directory, and the path of a socket must be short.
-    let (data, link) = (data_directory(&file.name)?, account.plugins_dir.with_file_name("data"));
+    let data = data_directory(&file.name)?;
+    let link = account.plugins_dir.with_file_name("data");
     home::create_directory(&data)?;
     if !link.is_symlink() {
         std::os::unix::fs::symlink(&data, &link).map_err(home::cannot_use(&link))?;
@@ -67,7 +68,8 @@ pub(crate) async fn create(
         let _stop = stop;
         let client = Client::new(&addresses(&address)?, None)?;
         let status = answered(&client, String::new, until, steps).await?;
-        (record.id, record.properties) = (status.cluster, file.properties.clone());
+        record.id = status.cluster;
+        record.properties = file.properties.clone();
         record.enter(&file.name, StoredPhase::Creating)?;
         file.credentials()?.store(&client).await?;
         store_access_key(&client, file.cluster.backups.as_ref()).await?;
@@ -97,8 +99,8 @@ async fn wait_for_seed(
     let mut has_resources = false;
     let mut refusals = Refusals::default();
     loop {
-        let (mut resources, group) =
-            (reads::objects(client, "resource").await?, reads::group(client, &file.control_plane()).await?);
+        let mut resources = reads::objects(client, "resource").await?;
+        let group = reads::group(client, &file.control_plane()).await?;
         resources.retain(|it| it.name.strip_prefix("resource/") == Some(&file.name));
         let (step, why, is_routine) = match resources.iter().find(|it| it.state != "Converged") {
             Some(open) => {

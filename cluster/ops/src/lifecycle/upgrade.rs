@@ -66,7 +66,9 @@ pub async fn run(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
 }
 
 async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Result<String, Failure> {
-    let (name, _lock, client) = (&file.name, home::lock(&file.name)?, client_of(&file.name, host).await?);
+    let name = &file.name;
+    let _lock = home::lock(&file.name)?;
+    let client = client_of(&file.name, host).await?;
     let applied = stored(&client, name).await?.0;
     program::check_upgrade(&file, &applied, &client).await?;
     let mut needs_backup = backups::can_be_taken(&applied.cluster, &client).await? && !options.no_backup;
@@ -78,7 +80,8 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
         name,
     )
     .await?;
-    let (mut steps, mut seen) = (console::steps(), BTreeSet::new());
+    let mut steps = console::steps();
+    let mut seen = BTreeSet::new();
     // The leader is last, so the leadership moves only once.
     while let Some(node) = settled_managers(&client, &file)
         .await?
@@ -147,8 +150,9 @@ async fn call(file: &ClusterFile, remote: &Remote, function: &str) -> Result<Str
 fn check_no_downgrade(managers: &[pb::Node], program: &str) -> Result<(), Failure> {
     let own = Version::parse(program).expect("Cargo has checked the version");
     // A manager that has not announced itself yet has no version.
-    let is_newer =
-        |it: &&pb::Node| Version::parse(&it.version).is_ok_and(|it| it.cmp_precedence(&own).is_gt());
+    let is_newer = |node: &&pb::Node| {
+        Version::parse(&node.version).is_ok_and(|version| version.cmp_precedence(&own).is_gt())
+    };
     managers.iter().find(is_newer).map_or(Ok(()), |it| {
         Err(Failure::new(format!("manager `{}` runs {}, and this program is {program}", it.name, it.version))
             .remedy("managers cannot be downgraded; run the command with the manager's release or a later one; nothing was changed")

@@ -40,11 +40,11 @@ pub struct Endpoint {
     kubeconfig: Value,
 }
 
-pub fn host_and_port(host: &str, port: u16) -> String {
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-pub async fn is_listening(address: &str) -> bool {
+pub(crate) async fn is_listening(address: &str) -> bool {
     matches!(tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
@@ -142,7 +142,7 @@ pub async fn renew_after_rollout(name: &str) {
 }
 
 /// The Docker context has a copy of its machine's accepted host keys.
-pub fn renew_at_next_use(name: &str) -> Result<(), Failure> {
+pub(crate) fn renew_at_next_use(name: &str) -> Result<(), Failure> {
     let mut endpoint = Endpoint::load(name)?;
     if endpoint.renewed_at == 0 {
         return Ok(());
@@ -170,7 +170,7 @@ impl Endpoint {
     }
 
     /// Returns a command that uses the entry.
-    pub fn save_kubeconfig(&self, name: &str, configs: Kubeconfigs) -> Result<String, Failure> {
+    pub(crate) fn save_kubeconfig(&self, name: &str, configs: Kubeconfigs) -> Result<String, Failure> {
         let context = configs.save(
             name,
             &self.address,

@@ -34,7 +34,8 @@ const STATUS_COMMAND: &str = "infrakit status";
 
 pub(crate) fn free_ports() -> Result<[u16; 2], Failure> {
     let both = || {
-        let (one, other) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
+        let one = TcpListener::bind("127.0.0.1:0")?;
+        let other = TcpListener::bind("127.0.0.1:0")?;
         Ok([one.local_addr()?.port(), other.local_addr()?.port()])
     };
     both().map_err(|it: std::io::Error| Failure::new("cannot listen on a local port").cause(it.to_string()))
@@ -134,8 +135,7 @@ impl Session {
                 Some(forward(&remote, &[(port, format!("localhost:{MANAGER_PORT}"))]).await?),
             )
         };
-        let user =
-            std::env::var("USER").ok().filter(|it| !it.is_empty()).unwrap_or_else(|| "admin".to_owned());
+        let user = token_login::user_name("admin");
         let context = token_login::log_in(&addresses(&address)?, &token, &user).await?;
         Ok(Self { client: context.client()?, remote, context, tunnel })
     }

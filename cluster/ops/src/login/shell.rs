@@ -24,8 +24,8 @@ async fn describe(client: &Client, member: &str) -> Result<Description, Failure>
 
 /// Returns the exit code of the command.
 pub async fn ssh(client: Client, member: &str, command: &[String]) -> Result<u8, Failure> {
-    let (machine, clusters) =
-        (describe(&client, member).await?, diagnosis::reads::objects(&client, "cluster").await?);
+    let machine = describe(&client, member).await?;
+    let clusters = diagnosis::reads::objects(&client, "cluster").await?;
     let name = clusters.first().and_then(|it| it.name.strip_prefix("cluster/")).ok_or_else(|| {
         Failure::new(
             "these managers were not created by `infrakit cluster create`, so `infrakit ssh` has no SSH user or key for their machines",

@@ -9,14 +9,14 @@ use crate::{console, exit};
 /// What scripts of Docker's InfraKit have in INFRAKIT_HOST.
 pub const LOCAL: &str = "local";
 
-/// Whether somebody who says this names managers: `local` does if it is a saved context.
+/// Whether this value of `host` selects managers. `local` does only if a context has that name.
 fn names_managers(host: &str, is_context: impl Fn(&str) -> bool) -> bool {
     !host.is_empty() && (host != LOCAL || is_context(host))
 }
 
 /// The managers that the user named.
 pub fn named_host(host: Option<&str>) -> Option<&str> {
-    // One that cannot be read is named, too: its error is told.
+    // An unreadable context also counts, so that its error is reported.
     let is_context = |name: &str| !matches!(contexts::load(name), Ok(None));
     host.filter(|host| names_managers(host, is_context))
 }
@@ -46,10 +46,11 @@ pub async fn client(host: Option<&str>) -> Result<Client, Failure> {
 }
 
 /// Like [`client`], without `INFRAKIT_TOKEN`: where a manager is started, that variable holds its join token.
-pub fn saved_client(host: Option<&str>) -> Result<Client, Failure> {
+pub(crate) fn saved_client(host: Option<&str>) -> Result<Client, Failure> {
     let (addresses, context) = managers(host)?;
     let Some(context) = context else { return Ok(Client::new(&addresses, None)?) };
-    let is_local = |it: &str| it.contains('/') || api::local::socket_of(it).is_some_and(|it| it.exists());
+    let is_local =
+        |it: &str| it.contains('/') || api::local::socket_of(it).is_some_and(|socket| socket.exists());
     match chosen_host(host)?.as_deref() {
         Some(name) if !is_address(name) && context.has_socket() => {
             console::warn(
@@ -100,7 +101,7 @@ pub fn addresses(host: &str) -> Result<Addresses, Failure> {
 }
 
 /// The addresses that commands use when no host or context is selected.
-pub fn local_managers() -> String {
+pub(crate) fn local_managers() -> String {
     let named = std::env::var("INFRAKIT_LOCAL_MANAGERS").ok().filter(|it| !it.is_empty());
     named.unwrap_or_else(|| "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703".to_owned())
 }
@@ -114,7 +115,7 @@ pub fn first_local_manager() -> String {
 pub fn manager_address(text: &str) -> Result<String, Failure> {
     let wrong =
         || Failure::usage(format!("`{text}` is not a valid address")).remedy("use the form HOST:PORT");
-    // Whoever listens at port 0 gets a free one.
+    // Port 0 selects a free port.
     let (whole, is_any) = match text.strip_suffix(":0") {
         Some(host) => (format!("{host}:1"), true),
         None => (text.to_owned(), false),

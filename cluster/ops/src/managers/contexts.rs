@@ -61,7 +61,7 @@ impl Context {
         Ok(Addresses::parse(&join(all))?)
     }
 
-    pub fn has_socket(&self) -> bool {
+    pub(crate) fn has_socket(&self) -> bool {
         self.addresses().is_ok_and(|all| all.iter().any(|it| it.contains('/')))
     }
 
@@ -183,7 +183,7 @@ pub fn update(name: &str, loaded: &Context, change: impl FnOnce(&mut Context)) -
 }
 
 /// Also updates the copies of a managed cluster's context, such as `default`. An unused copy would miss a replaced control plane.
-pub fn save_discovered(name: &str, loaded: &Context, discovered: &Discovered) {
+pub(crate) fn save_discovered(name: &str, loaded: &Context, discovered: &Discovered) {
     save_discovered_in(name, loaded, discovered);
     if loaded.cluster.is_none() {
         return;

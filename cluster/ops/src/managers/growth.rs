@@ -1,4 +1,4 @@
-//! How far a new cluster is.
+//! The progress of a new cluster.
 
 use api::proto as pb;
 
@@ -6,13 +6,13 @@ use api::proto as pb;
 pub struct Growth {
     /// `ready: managers 1/3, workers 0/5; 1 of 3 managers voting`.
     pub text: String,
-    /// What the first group that is not there waits for.
+    /// What the first unconverged group waits for.
     pub waits: String,
     pub is_whole: bool,
 }
 
 impl Growth {
-    /// `managers`: how many there are to be.
+    /// `managers` is the desired number of managers.
     pub fn of(status: &pb::ClusterStatus, managers: usize) -> Self {
         let groups: Vec<String> =
             status.groups.iter().map(|it| format!("{} {}/{}", it.id, it.ready, it.desired)).collect();
@@ -54,7 +54,7 @@ mod tests {
         assert_eq!((first.waits.as_str(), first.is_whole), ("slot b boots", false));
         assert!(!of(&["Leader", "Voter", "Learner"], 3).is_whole);
         assert!(!of(&["Leader", "Voter", "Voter"], 2).is_whole);
-        // One that is to leave is still there.
+        // A manager that has to leave is still a member.
         assert!(!of(&["Leader", "Voter", "Voter", "Learner"], 3).is_whole);
         assert!(of(&["Leader", "Voter", "Voter"], 3).is_whole);
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::feature_level;
 use super::validation::validated;
 
-/// The id of a request: a repeated one gets the first reply.
+/// A new request ID. A request that is repeated with the same ID gets the first reply.
 pub fn request_id() -> Vec<u8> {
     api::request_id_bytes(model::RequestId(rand::random()))
 }
@@ -56,6 +56,11 @@ pub async fn comparable(client: &Client, own: Value, stored: &Value) -> Result<V
     let request = pb::MaskRequest { json: own.to_string() };
     let reply = client.call(async |c| c.spec_files().mask(request.clone()).await).await?;
     Ok(serde_json::from_str(&reply.json).unwrap_or_default())
+}
+
+pub(crate) async fn set_secret(client: &Client, name: String, value: Vec<u8>) -> Result<(), api::Error> {
+    let request = pb::SetSecretRequest { request_id: request_id(), name, value };
+    client.call(async |services| services.secrets().set(request.clone()).await).await.map(drop)
 }
 
 #[cfg(test)]

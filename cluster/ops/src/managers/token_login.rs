@@ -45,7 +45,7 @@ pub async fn log_in(at: &Addresses, token: &JoinToken, name: &str) -> Result<Con
 
 /// Credentials for the token in `INFRAKIT_TOKEN`, which last for this process only. None if there is no token, or if a manager's
 /// local socket authenticates the user: boot scripts have the variable set to a manager's join token.
-pub async fn from_environment(at: &Addresses) -> Result<Option<Credentials>, Failure> {
+pub(crate) async fn from_environment(at: &Addresses) -> Result<Option<Credentials>, Failure> {
     static LOGIN: OnceCell<Context> = OnceCell::const_new();
     let text = std::env::var("INFRAKIT_TOKEN").unwrap_or_default();
     let is_local = |address: &str| address.contains('/') || api::local::socket_of(address).is_some();
@@ -57,7 +57,7 @@ pub async fn from_environment(at: &Addresses) -> Result<Option<Credentials>, Fai
             .cause(why)
             .remedy("set it to the output of `infrakit token create`, or unset it")
     })?;
-    let user = std::env::var("USER").ok().filter(|it| !it.is_empty()).unwrap_or_else(|| "token".to_owned());
+    let user = user_name("token");
     LOGIN.get_or_try_init(|| log_in(at, &token, &user)).await?.credentials().map(Some)
 }
 
@@ -93,4 +93,9 @@ pub async fn log_in_and_save(
     };
     let file = contexts::save(saved_as, &context)?;
     Ok((context, file))
+}
+
+/// The name for this user's certificate.
+pub(crate) fn user_name(fallback: &str) -> String {
+    std::env::var("USER").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| fallback.to_owned())
 }

@@ -9,7 +9,8 @@ use crate::console;
 /// Repeats a call while plugins are still validating its specs, which can take minutes with a large Terraform provider.
 pub async fn validated<T>(call: impl AsyncFn() -> Result<T, api::Error>) -> Result<T, api::Error> {
     const VALIDATION_TIMEOUT: Duration = Duration::from_secs(600);
-    let (began, mut is_noted) = (Instant::now(), false);
+    let began = Instant::now();
+    let mut is_noted = false;
     loop {
         let result = call().await;
         let objections = result.as_ref().err().map_or(&[][..], |error| &error.objections);

@@ -8,7 +8,7 @@ use spi::Directory;
 
 use crate::failure::Failure;
 
-/// The plugin directory: `--plugins-dir`, or as the environment says.
+/// The plugin directory. `given` is the value of `--plugins-dir`; without it, the environment decides.
 pub fn plugins_dir(given: Option<&Path>) -> Result<PathBuf, Failure> {
     if let Some(path) = given.filter(|path| !path.as_os_str().is_empty()) {
         return Ok(path.to_owned());
@@ -18,7 +18,7 @@ pub fn plugins_dir(given: Option<&Path>) -> Result<PathBuf, Failure> {
     })
 }
 
-/// What `--set KEY=VALUE` says.
+/// Parses the values of `--set KEY=VALUE`.
 pub fn plugin_options(written: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let pair = |option: &String| match option.split_once('=') {
         Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
@@ -28,22 +28,22 @@ pub fn plugin_options(written: &[String]) -> Result<BTreeMap<String, String>, Fa
 }
 
 /// Serves a plugin of a kind that is built in, by this process.
-pub async fn serve_built_in(
+pub(crate) async fn serve_built_in(
     name: &str,
     directory: &Path,
     options: BTreeMap<String, String>,
 ) -> Result<spi::Running, Failure> {
     let cannot = |why: String| Failure::new(format!("cannot start plugin `{name}`")).cause(why);
     let kind = builtin::kind(name).ok_or_else(|| cannot("it is not a built-in plugin".to_owned()))?;
-    // What the environment says of plugins is meant for others.
+    // Plugin options in the environment are meant for the user's own plugins.
     let made = builtin::plugin(kind, name, directory, options, |_| None).await;
     let plugin = made.map_err(|error| cannot(error.to_string()))?;
     spi::serve(directory, name, plugin).map_err(|error| cannot(error.to_string()))
 }
 
-/// Uses no huge pages: at rest, a third of what a daemon has in them is empty. Programs that it starts inherit that.
-pub fn use_small_pages() {
-    // Where the kernel cannot, it stays as it is.
+/// Disables huge pages, also for child processes. A third of the huge pages of an idle daemon is unused.
+pub(crate) fn use_small_pages() {
+    // An older kernel keeps its setting.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 

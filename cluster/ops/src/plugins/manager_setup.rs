@@ -8,7 +8,7 @@ use super::served;
 use crate::failure::Failure;
 
 /// Fails if `infrakit plugin start` would refuse its arguments. Returns warnings.
-pub fn manager_setup(template: &Template) -> Result<Vec<String>, Failure> {
+pub(crate) fn manager_setup(template: &Template) -> Result<Vec<String>, Failure> {
     // The managers report an invalid property themselves.
     let Ok(Some(settings)) = BootService::of(&template.flavor.properties) else { return Ok(Vec::new()) };
     let data = BootData::new(template, settings, String::new())?;

@@ -1,4 +1,4 @@
-//! The plugins that one process serves: those that are built in, and programs of others that it runs beside itself.
+//! The plugins that one process serves: built-in plugins, and external programs that run as its children.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -54,8 +54,8 @@ impl Served {
         for (entry, own) in desired.iter().zip(own) {
             let (kind, name) = read(entry)?;
             let Some(kind) = builtin::kind(kind) else {
-                let (mut command, stop) =
-                    (external(kind, name, &own, directory), served.stop_others.subscribe());
+                let mut command = external(kind, name, &own, directory);
+                let stop = served.stop_others.subscribe();
                 prepare(&mut command);
                 served.others.spawn(beside(kind.to_owned(), name.to_owned(), command, stop));
                 continue;
@@ -75,7 +75,7 @@ impl Served {
         Ok(served)
     }
 
-    /// Waits until a program of others fails; none when all have ended well.
+    /// Waits until an external plugin fails. Returns `None` if all have exited successfully.
     pub async fn failure(&mut self) -> Option<Failure> {
         loop {
             if let Ok(Err(failure)) = self.others.join_next().await? {
@@ -84,7 +84,7 @@ impl Served {
         }
     }
 
-    /// Stops all together, as a call of one may wait for another. Another signal to stop ends the wait for open calls.
+    /// Stops all plugins concurrently, because a call to one may be waiting for another. A second signal ends the wait for open calls.
     pub async fn stop(self) {
         let again = stop_signal();
         let patience = async move { drop(tokio::time::timeout(CALLS_END, again).await) }.shared();
@@ -118,8 +118,8 @@ fn read(entry: &str) -> Result<(&str, &str), Failure> {
     Ok((kind, name))
 }
 
-/// Whether a manager may serve these. The end of a program of others would be that of the manager, and what plugins run inherits
-/// its environment.
+/// Checks that a manager may serve these plugins. The exit of an external plugin would stop the manager, and every program that a
+/// plugin runs inherits the manager's environment.
 pub fn fit_a_manager(desired: &[String]) -> Result<(), Failure> {
     let is_set =
         |variable: &str| !desired.is_empty() && std::env::var_os(variable).is_some_and(|it| !it.is_empty());
@@ -145,14 +145,14 @@ pub fn fit_a_manager(desired: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Uses small pages, unless programs of others would inherit that: they have their pages as they like.
+/// Disables huge pages, unless an external plugin would inherit that setting.
 pub fn choose_pages(desired: &[String]) {
     if built_in_kinds(desired).filter(|kind| kind.name != "exec").count() == desired.len() {
         use_small_pages();
     }
 }
 
-/// If this is a program of others, it takes the place of this process: whoever stops one stops the other.
+/// Replaces this process with the plugin if that is external, so that signals reach the plugin directly.
 pub fn become_external(entry: &str, options: &[String], directory: &Path) -> Result<(), Failure> {
     let (kind, name) = read(entry)?;
     if builtin::kind(kind).is_some() {
@@ -170,8 +170,8 @@ fn built_in_kinds(desired: &[String]) -> impl Iterator<Item = &'static spi::Kind
 
 /// The options of each plugin, and the keys that none takes.
 ///
-/// `NAME.KEY` is for the plugin of that name alone, and takes precedence. A plain key is for all built-in kinds that take it, or
-/// else for the programs of others, which check it themselves.
+/// `NAME.KEY` applies only to the plugin of that name, and takes precedence. A plain key applies to all built-in kinds that take it,
+/// or else to the external plugins, which check it themselves.
 fn share<'a>(all: &'a Options, desired: &[String]) -> Result<(Vec<Options>, Vec<&'a str>), Failure> {
     let plugins = desired.iter().map(|entry| read(entry)).collect::<Result<Vec<_>, _>>()?;
     let below = |key: &'a str, name: &str| key.strip_prefix(name)?.strip_prefix('.');
@@ -201,7 +201,7 @@ fn share<'a>(all: &'a Options, desired: &[String]) -> Result<(Vec<Options>, Vec<
 }
 
 /// The options of one `KIND[:NAME]`; the others are for other plugins.
-pub fn options_of(entry: &str, all: &Options) -> Result<Options, Failure> {
+pub(crate) fn options_of(entry: &str, all: &Options) -> Result<Options, Failure> {
     Ok(share(all, &[entry.to_owned()])?.0.remove(0))
 }
 
@@ -238,7 +238,7 @@ fn unknown(kind: &str, error: &std::io::Error, command: &Command) -> Failure {
         )
 }
 
-/// Runs such a program beside this one, and tells it to stop when the sender of `stop` is gone.
+/// Runs an external plugin as a child, and terminates it when the sender of `stop` is dropped.
 async fn beside(
     kind: String,
     name: String,

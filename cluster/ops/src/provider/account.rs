@@ -128,7 +128,8 @@ async fn listing<T, F>(
 where
     F: Future<Output = Result<T, spi::Error>>,
 {
-    let (began, mut failures) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut failures = 0;
     loop {
         let error = match list().await {
             Ok(all) => return Ok(all),
@@ -254,7 +255,8 @@ impl Account {
     /// What the cloud controller has created, each with the position of the type before which it is deleted.
     async fn list_services(&self, by_type: &[Vec<Asset>]) -> Result<Vec<(usize, Asset)>, Failure> {
         let Some(services) = &self.services else { return Ok(Vec::new()) };
-        let (machines, mut found) = (Vec::from_iter(by_type[0].iter().map(|it| &it.instance)), Vec::new());
+        let machines = Vec::from_iter(by_type[0].iter().map(|it| &it.instance));
+        let mut found = Vec::new();
         let is_network =
             |it: &&Asset| it.tag(COLLECTION_TAG) == self.name && it.name() == cloud_controller::NETWORK;
         for network in Vec::from_iter(by_type.iter().flatten().filter(is_network)) {
@@ -292,7 +294,8 @@ impl Account {
         if !self.plugin.hello().await?.serves(interface::PREFLIGHT, "") {
             return Ok(Vec::new());
         }
-        let (began, mut attempts) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut attempts = 0;
         loop {
             let found = self
                 .plugin

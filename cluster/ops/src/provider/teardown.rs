@@ -56,8 +56,11 @@ pub(crate) async fn destroy(
     until: std::time::Instant,
     steps: &mut Steps,
 ) -> Result<Vec<Asset>, Failure> {
-    let (mut quiet_since, mut error) = (Instant::now(), String::new());
-    let (mut attempts, mut count, mut refused_since) = (BTreeMap::new(), 0, None::<Instant>);
+    let mut quiet_since = Instant::now();
+    let mut error = String::new();
+    let mut attempts = BTreeMap::new();
+    let mut count = 0;
+    let mut refused_since = None::<Instant>;
     loop {
         let is_settled = quiet_since.elapsed() >= provider.lag().await?;
         let (selected, others): (Vec<_>, Vec<_>) = provider.list().await?.into_iter().partition(&selects);

@@ -16,12 +16,12 @@ const MAX_KEY_BYTES: usize = 8 << 10;
 
 impl ClusterFile {
     /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions.
-    pub fn authorized_keys(&self) -> Result<String, Failure> {
+    pub(crate) fn authorized_keys(&self) -> Result<String, Failure> {
         self.read_keys(|_| true)
     }
 
     /// Fails like [`Self::authorized_keys`], but skips the files that do not exist. A pipeline may validate without the users' keys.
-    pub fn check_available_keys(&self) -> Result<(), Failure> {
+    pub(crate) fn check_available_keys(&self) -> Result<(), Failure> {
         self.read_keys(|entry| is_key_text(entry) || self.local_path(entry).exists()).map(drop)
     }
 
@@ -80,7 +80,7 @@ impl ClusterFile {
     }
 
     /// Fails unless `ssh` can log in with one of these lines of `authorized_keys`.
-    pub fn check_private_key(&self, authorized_keys: &str) -> Result<(), Failure> {
+    pub(crate) fn check_private_key(&self, authorized_keys: &str) -> Result<(), Failure> {
         let entries = AuthorizedKey::parse_all(authorized_keys)
             .map_err(|it| self.invalid(format!("Access.SSHKey {it}")))?;
         let keys =
@@ -98,7 +98,7 @@ impl ClusterFile {
     }
 
     /// The files that `ssh` should try.
-    pub fn identities(&self) -> Vec<PathBuf> {
+    pub(crate) fn identities(&self) -> Vec<PathBuf> {
         let mut identities = self.find_identities(&self.login_keys());
         let files = &self.cluster.provider.files;
         if let Some(path) = files.get("key-file").filter(|_| self.blueprint.features().hosts) {

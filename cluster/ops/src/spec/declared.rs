@@ -184,7 +184,7 @@ impl Declared {
     }
 
     /// What a flavor objects to in the group with this index.
-    pub fn rejected_by_flavor(&self, index: usize, error: spi::Error) -> Failure {
+    pub(crate) fn rejected_by_flavor(&self, index: usize, error: spi::Error) -> Failure {
         let (file, spots) = &self.parts[index];
         let origin = Origin { file, group: &self.specs[index].id, spots, is_flavor: true };
         let list = origin.describe_rejection("", error).into_iter().map(unplaced).collect();
@@ -226,7 +226,7 @@ impl Declared {
     }
 
     /// Applies specs to an apply set, without pruning or printing anything.
-    pub async fn apply_in(&self, apply_set: &str, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn apply_in(&self, apply_set: &str, client: &Client) -> Result<(), Failure> {
         let asked = pb::ApplyObjectsRequest { apply_set: apply_set.to_owned(), ..self.request(false, None) };
         requests::apply(client, &asked).await.map(drop).map_err(|it| self.placed(it))
     }

@@ -35,7 +35,8 @@ fn invalid(path: &str, what: &str) -> Failure {
 
 impl ClusterFile {
     pub fn new(path: &str, spec: &ObjectSpec) -> Result<Self, Failure> {
-        let (cluster, name) = (spec.read(Cluster::read), spec.key.name.to_string());
+        let cluster = spec.read(Cluster::read);
+        let name = spec.key.name.to_string();
         let kind = cluster.provider.plugin.lookup();
         let exists = builtin::kind(kind).is_some() || served::is_installed(kind);
         let blueprint =
@@ -117,11 +118,11 @@ impl ClusterFile {
     }
 
     /// The name of the control plane's group.
-    pub fn control_plane(&self) -> String {
+    pub(crate) fn control_plane(&self) -> String {
         group_name(&self.name, CONTROL_PLANE)
     }
 
-    pub fn local_path(&self, written: &str) -> PathBuf {
+    pub(crate) fn local_path(&self, written: &str) -> PathBuf {
         let path = match written.strip_prefix("~/").zip(std::env::home_dir()) {
             Some((rest, home)) => home.join(rest),
             None => Path::new(&self.path).with_file_name("").join(written),

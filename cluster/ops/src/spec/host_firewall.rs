@@ -7,11 +7,10 @@ use futures_util::{StreamExt, stream};
 
 use super::file::ClusterFile;
 use super::pending::Pending;
+use crate::access::ssh::MAX_CONCURRENT_LOGINS;
 use crate::console;
 use crate::failure::Failure;
 use crate::managers::members;
-
-const MAX_CONCURRENT_LOGINS: usize = 8;
 
 pub async fn mark_pending(client: &Client) -> Result<(), Failure> {
     Pending::FIREWALL.set(client).await

@@ -19,7 +19,7 @@ const CREDENTIAL_OPTIONS: [&str; 5] = ["token", "api-key", "password", "credenti
 
 impl ClusterFile {
     /// A line for a plan, with what the provider and the source of the credentials tell. It is empty if they tell nothing.
-    pub async fn account_line(&self) -> String {
+    pub(crate) async fn account_line(&self) -> String {
         let Ok(directory) = temporary_directory() else { return String::new() };
         let Ok(setup) = self.local_setup(directory.path()) else { return String::new() };
         let reported = match tokio::time::timeout(TIMEOUT, self.blueprint.account(&setup)).await {

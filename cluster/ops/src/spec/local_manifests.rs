@@ -123,7 +123,7 @@ fn read_packed(path: &Path) -> Result<Value, ReadError> {
 
 impl ClusterFile {
     /// The add-ons with a path, and those paths as they were written.
-    pub fn local_add_ons(&self) -> Vec<(String, String)> {
+    pub(crate) fn local_add_ons(&self) -> Vec<(String, String)> {
         let all = self.cluster.add_ons.as_object().into_iter().flatten();
         let paths = all.filter_map(|(name, _)| {
             let text = manifests::written(&self.cluster, name)?.as_str()?;
@@ -138,7 +138,7 @@ impl ClusterFile {
     }
 
     /// The absolute path of a local manifest.
-    pub fn manifest_path(&self, name: &str, written: &str) -> Result<PathBuf, Failure> {
+    pub(crate) fn manifest_path(&self, name: &str, written: &str) -> Result<PathBuf, Failure> {
         if spi::http::is_url(written) {
             return Err(self.wrong_manifest(
                 name,
@@ -158,7 +158,7 @@ impl ClusterFile {
     }
 
     /// Reads the local manifests that `packed_manifests` lacks.
-    pub fn read_manifests(&mut self) -> Result<(), Failure> {
+    pub(crate) fn read_manifests(&mut self) -> Result<(), Failure> {
         for (name, written) in self.local_add_ons() {
             if self.packed_manifests.contains_key(&name) {
                 continue;
@@ -191,7 +191,7 @@ impl ClusterFile {
     }
 
     /// For a restore: takes the manifests that this machine lacks from the flavor properties of the backup's control plane.
-    pub fn take_missing_manifests(&mut self, flavor: &Opaque) {
+    pub(crate) fn take_missing_manifests(&mut self, flavor: &Opaque) {
         let stored = manifests::stored(flavor);
         for (name, written) in self.local_add_ons() {
             let Some(packed) = stored.get(&name).filter(|it| manifests::is_packed(it)) else { continue };

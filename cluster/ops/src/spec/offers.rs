@@ -34,7 +34,7 @@ impl Offers {
         let fits =
             |it: &&Offer| it.architecture == architecture && it.cores >= MIN_CORES && it.memory >= MIN_MEMORY;
         let mut all = Vec::from_iter(self.0.iter().filter(|it| it.is_in_stock).filter(fits));
-        let price = |it: &Offer| it.monthly.as_ref().map_or(f64::INFINITY, |it| it.amount);
+        let price = |offer: &Offer| offer.monthly.as_ref().map_or(f64::INFINITY, |price| price.amount);
         all.sort_by(|a, b| price(a).total_cmp(&price(b)).then(a.memory.total_cmp(&b.memory)));
         all
     }
@@ -68,7 +68,7 @@ impl ClusterFile {
     }
 
     /// What to do about a pool whose machines the provider refuses.
-    pub fn remedy_for_shortage(&self, pool: &NodePool, offers: &Offers) -> String {
+    pub(crate) fn remedy_for_shortage(&self, pool: &NodePool, offers: &Offers) -> String {
         if self.blueprint.features().hosts {
             return "make a host reachable and free, or add one to Provider.Hosts".to_owned();
         }

@@ -4,7 +4,7 @@ use model::draft::Spot;
 use model::{GroupId, Problem};
 
 /// Follows the path of a cluster file in the name of its expanded text.
-pub const RENDERED_SUFFIX: &str = " (rendered)";
+pub(crate) const RENDERED_SUFFIX: &str = " (rendered)";
 
 /// The properties of a group's instance plugin, or those of its flavor.
 #[derive(Clone, Copy)]
@@ -20,7 +20,7 @@ impl Origin<'_> {
     ///
     /// The author of a cluster file has seen neither the expanded text nor its list of flavors. The message then has the group
     /// instead of a line number, and the field as the cluster file spells it.
-    pub fn of_property(&self, path: &str) -> String {
+    pub(crate) fn of_property(&self, path: &str) -> String {
         let Some(file) = self.file.strip_suffix(RENDERED_SUFFIX) else {
             let (place, path) = self.spots[usize::from(self.is_flavor)].of_property(path);
             return format!("{}:{place}: {path}", self.file);
@@ -36,7 +36,7 @@ impl Origin<'_> {
     }
 
     /// One line for each problem for which a plugin has rejected the properties at `below`.
-    pub fn describe_rejection(&self, below: &str, error: spi::Error) -> Vec<String> {
+    pub(crate) fn describe_rejection(&self, below: &str, error: spi::Error) -> Vec<String> {
         let problems = if error.problems.is_empty() { vec![unplaced(error.message)] } else { error.problems };
         problems.into_iter().map(|it| self.describe(below, it)).collect()
     }
@@ -49,7 +49,7 @@ impl Origin<'_> {
         }
     }
 
-    pub fn is_cluster_file(&self) -> bool {
+    pub(crate) fn is_cluster_file(&self) -> bool {
         self.file.ends_with(RENDERED_SUFFIX)
     }
 }
@@ -60,6 +60,6 @@ pub fn join(path: &str, key: &str) -> String {
 }
 
 /// A problem that consists only of a text.
-pub fn unplaced(what: String) -> Problem {
+pub(crate) fn unplaced(what: String) -> Problem {
     Problem { place: None, path: String::new(), what, remedy: String::new() }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use agent::boot::manager::update_script;
-use api::{Client, proto as pb};
+use api::Client;
 use builtin::{blueprint_of, variables_of};
 use cluster_expand::plugin::secret_name;
 use serde_json::json;
@@ -14,7 +14,7 @@ use super::file::ClusterFile;
 use crate::failure::Failure;
 use crate::managers::contexts::write_privately;
 use crate::managers::members;
-use crate::managers::requests::request_id;
+use crate::managers::requests::set_secret;
 
 type Texts = BTreeMap<String, String>;
 
@@ -43,7 +43,7 @@ pub struct PluginCredentials {
 
 impl ClusterFile {
     /// For the plugin on this machine. Generated files are written below `directory`.
-    pub fn local_setup(&self, directory: &Path) -> Result<Setup, Failure> {
+    pub(crate) fn local_setup(&self, directory: &Path) -> Result<Setup, Failure> {
         let mut options = options_in_environment(self.kind());
         options.extend(self.input().common_options());
         for (key, text) in &self.plugin.files {
@@ -117,15 +117,18 @@ impl PluginCredentials {
     /// For the managers that are created from now on.
     pub async fn store(&self, client: &Client) -> Result<(), Failure> {
         for (name, value) in self.secrets() {
-            let request = pb::SetSecretRequest { request_id: request_id(), name, value: value.into() };
-            client.call(async |it| it.secrets().set(request.clone()).await).await?;
+            set_secret(client, name, value.into()).await?;
         }
         Ok(())
     }
 
     /// Stores them, and gives them to the running managers. Returns the machines that were not reached: a dead machine must not keep
     /// the others from getting what they need to replace it.
-    pub async fn distribute(&self, file: &ClusterFile, client: &Client) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn distribute(
+        &self,
+        file: &ClusterFile,
+        client: &Client,
+    ) -> Result<Vec<String>, Failure> {
         self.store(client).await?;
         self.send_to_managers(file, client).await
     }
@@ -135,8 +138,9 @@ impl PluginCredentials {
         file: &ClusterFile,
         client: &Client,
     ) -> Result<Vec<String>, Failure> {
-        let (logins, script, mut missed) =
-            (file.logins(), update_script(&self.variables, &self.files), Vec::new());
+        let logins = file.logins();
+        let script = update_script(&self.variables, &self.files);
+        let mut missed = Vec::new();
         for machine in members::of_group(client, &file.control_plane()).await? {
             let result = async { logins.remote(&machine, None)?.run(&script).await }.await;
             missed.extend(result.err().map(|it| format!("{}: {}", machine.id, it.cause)));

@@ -109,7 +109,8 @@ async fn boot(run: &mut Run) -> PhaseResult {
 async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> {
     let began = Instant::now();
     loop {
-        let (waited, lag) = (began.elapsed(), account.lag().await?);
+        let waited = began.elapsed();
+        let lag = account.lag().await?;
         let mut machines = account.machines().await?;
         machines.retain(|it| !record.has_abandoned(it.owner()));
         let (own, all): (_, Vec<_>) = match record.restores {

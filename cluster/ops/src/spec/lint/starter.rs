@@ -6,7 +6,8 @@ use serde_json::Value;
 
 /// Placeholders that were not filled in, and boot commands that install another Kubernetes than the flavor expects.
 pub(super) fn mistakes(properties: &Value) -> Vec<Problem> {
-    let is_kubernetes = |it: &&Value| it["Plugin"].as_str().is_some_and(|it| it.starts_with("kubernetes/"));
+    let is_kubernetes =
+        |flavor: &&Value| flavor["Plugin"].as_str().is_some_and(|name| name.starts_with("kubernetes/"));
     let flavor = properties.as_array().into_iter().flatten().find(is_kubernetes);
     let version =
         flavor.and_then(|it| it["Properties"]["Version"].as_str()).map(|it| it.trim_start_matches('v'));
