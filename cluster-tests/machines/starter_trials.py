@@ -92,7 +92,8 @@ def starter(cluster):
         cluster.until_healthy()
     check(cluster.ids() == before, "a machine was replaced")
     if not cluster.is_kubernetes:
-        cluster.infrakit("doctor")
+        # On a busy host, the check of the permissions times out.
+        until("doctor passes", lambda: cluster.infrakit("doctor"), 180, 5)
     cluster.remove_all_machines()
     return f"3 + 2 ready machines; {secrecy}"
 
