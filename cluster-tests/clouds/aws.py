@@ -31,7 +31,6 @@ os.environ.update(MOTO_EC2_ENABLE_INSTANCE_TYPE_VALIDATION="1", MOTO_ENABLE_KEYP
 
 # moto reads its settings when it is imported.
 import boto3
-from ec2_machines import Machines
 from faults import Layer, Request, Response, announce_and_wait, forward, free_port
 from moto.ec2 import ec2_backends
 from moto.ec2.models import elastic_network_interfaces
@@ -81,7 +80,7 @@ class Aws(Layer):
         self.moto = free_port()
         ThreadedMotoServer("127.0.0.1", self.moto, verbose=False).start()
         self.ec2 = ec2_backends["123456789012"]["us-east-1"]
-        self.tokens, self.clients, self.machines = {}, {}, None
+        self.tokens, self.clients = {}, {}
         self.keys = {"AWS_ACCESS_KEY_ID": "testing", "AWS_SECRET_ACCESS_KEY": "testing"}
         everything = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
         self.keys, self.clients = self.user("admin", [everything]), {}
@@ -148,26 +147,6 @@ class Aws(Layer):
                 }
                 for it in self.ec2.all_instances()
             ]
-
-    def control_machines(self, prefix, image, keys):
-        """From now on, each instance is a container. Returns the URL at which the containers reach this layer."""
-        self.machines = Machines(prefix, image)
-        url = self.listen(f"{prefix}.0.1")
-        self.machines.environment = {**ISOLATED, **keys, "AWS_ENDPOINT_URL": url}
-        return url
-
-    def control_seed(self, params):
-        """Launches an instance by hand."""
-        instance = self.control_call("ec2", "run_instances", params)["Instances"][0]
-        self.machines.start(instance["InstanceId"], instance["PrivateIpAddress"], b"")
-        return instance["InstanceId"]
-
-    def control_lose(self, instance):
-        self.machines.remove(instance)
-        self.control_call("ec2", "terminate_instances", {"InstanceIds": [instance]})
-
-    def control_program(self):
-        return Path(os.environ["INFRAKIT_BIN"]).read_bytes()
 
     def action(self, request):
         target = {name.lower(): value for name, value in request.headers.items()}.get("x-amz-target")
@@ -258,8 +237,6 @@ class Aws(Layer):
         if response.status == 200:
             instance = self.ec2.get_instance(instance_of(response))
             self.created[instance.id] = time.time()
-            if self.machines:
-                self.machines.start(instance.id, instance.private_ip, user_data)
         return response
 
     def change(self, action, params, request):
@@ -272,10 +249,7 @@ class Aws(Layer):
                 return error(400, "DependencyViolation", f"resource {params['GroupId']} has a dependent object")
         if action == "StopInstances" and self.ec2.get_instance(params["InstanceId.1"]).lifecycle == "spot":
             return error(400, "UnsupportedOperation", "You can't stop a Spot Instance that has a one-time request.")
-        response = forward(self.moto, request)
-        if action == "TerminateInstances" and response.status == 200 and self.machines:
-            self.machines.remove(params["InstanceId.1"])
-        return response
+        return forward(self.moto, request)
 
 
 def instance_of(response):
@@ -291,8 +265,6 @@ def main():
         with contextlib.redirect_stdout(sys.stderr):
             announce_and_wait({"url": url, "environment": {**ISOLATED, **aws.control_user(["instances"]), "AWS_ENDPOINT_URL": url}})
     finally:
-        if aws.machines:
-            aws.machines.close()
         os._exit(0)
 
 

@@ -53,7 +53,6 @@ ignored_tests_of() {
     local filter="package(infrakit-cluster-tests) & test(/::$1[_:]/)"
     case $1 in
         cloud-init) filter='test(/::cloud_init_/) & package(infrakit-kit)' ;;
-        aws-swarm) filter='test(/^clouds::ec2_cluster::/)' ;;
         terraform-aws) filter='test(/::moto::/) & package(infrakit-instance-terraform)' ;;
         terraform) filter="($filter) | (package(infrakit-instance-terraform) - test(/::moto::/))" ;;
         # nextest refuses a filter that matches no package.

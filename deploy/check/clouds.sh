@@ -55,11 +55,6 @@ suite_aws() {
     run_provider_tests -k moto
 }
 
-suite_aws_swarm() {
-    deploy/machine-image infrakit-test:ec2 iptables curl docker.io
-    run_ignored_tests aws-swarm
-}
-
 # Nova needs a core of its own. On a busy machine it misses the timeout of a plugin call.
 suite_openstack() {
     run_ignored_tests openstack

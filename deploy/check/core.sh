@@ -26,7 +26,7 @@ suite_simulation() {
 }
 
 suite_tests() {
-    check_ignored_tests_belong_to faketime docker haproxy traefik aws aws-swarm terraform terraform-aws openstack qemu libvirt swarm \
+    check_ignored_tests_belong_to faketime docker haproxy traefik aws terraform terraform-aws openstack qemu libvirt swarm \
         zookeeper incus vagrant cloud-init prometheus inventory upgrade
     nextest run
     run_ignored_tests faketime

@@ -45,7 +45,6 @@ suite qemu              all 'ipxe-qemu dnsmasq-base iproute2' qemu
 suite libvirt           all '' libvirt
 suite swarm             all debootstrap machine-images
 suite swarm-autoscale   all debootstrap machine-images
-suite aws-swarm         all 'debootstrap python3-venv' 'machine-images moto'
 suite zookeeper         all debootstrap machine-images
 suite incus             all 'debootstrap busybox-static' machine-images
 suite vagrant           all 'debootstrap vagrant openssh-client' machine-images

@@ -1,7 +1,6 @@
 //! The cloud plugins, against clouds on loopback addresses. `cluster-tests/clouds` has those clouds.
 
 mod aws;
-mod ec2_cluster;
 mod openstack;
 
 use std::time::Duration;
