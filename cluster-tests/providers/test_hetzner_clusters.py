@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 from fronts.hetzner_project import HetznerProject
+from goldens import assert_as_recorded
 from lab import PROGRAM, until
 from plugin import FAST_LISTINGS, Plugin
 from test_hetzner_resources import create
@@ -347,17 +348,16 @@ def test_a_namesake_without_a_machine_is_not_deleted(front):
         assert all(other.counts()[kind] >= count for kind, count in before.items())
 
 
-@pytest.mark.parametrize(("flavor", "changes"), [("swarm", {}), ("kubernetes", KUBERNETES)])
-def test_a_new_cluster_expands_as_recorded(front, flavor, changes):
-    """Another expansion would replace the machines of existing clusters. INFRAKIT_TEST_WRITE_GOLDEN=1 writes the files."""
-    operator, golden = (Operator(front), Path(__file__).parent / f"golden/hetzner-{flavor}-hardened.yaml")
+@pytest.mark.parametrize(("flavor", "changes", "suffix"), [("swarm", {}, "diff"), ("kubernetes", KUBERNETES, "yaml")])
+def test_a_new_cluster_expands_as_recorded(front, flavor, changes, suffix):
+    """Another expansion would replace the machines of existing clusters."""
+    operator = Operator(front)
+    earlier = Path(__file__).parent / f"golden/hetzner-{flavor}.yaml"
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB"
     workers = {"general": {"Size": 2, "Type": "cx23"}, "arm": {"Max": 5, "Type": "cax11"}}
     operator.write(Provider={"Options": {}}, ControlPlane={"Type": "cx33"}, Access={"SSHKey": key}, Workers=workers, **changes)
     operator.run("render")
-    if "INFRAKIT_TEST_WRITE_GOLDEN" in os.environ:
-        golden.write_text(operator.output())
-    assert list(yaml.safe_load_all(operator.output())) == list(yaml.safe_load_all(golden.read_text()))
+    assert_as_recorded(operator.output(), earlier.with_name(f"hetzner-{flavor}-hardened.{suffix}"), earlier.read_text())
 
 
 @pytest.mark.parametrize("flavor", ["swarm", "kubernetes"])

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import requests
 import yaml
+from goldens import assert_as_recorded
 from lab import PROGRAM, TOP, Cluster, until
 from vendor_controllers import AwsController, Service, settings_in
 
@@ -352,17 +353,17 @@ def test_only_a_renewal_takes_the_newest_image_and_the_file_keeps_it(account):
         until("the credentials are reported", lambda: "credentials" in refusal(), timeout=30, pause=2)
 
 
-@pytest.mark.parametrize(("name", "fields"), [("cluster", {}), ("kubernetes", {"Kubernetes": KUBERNETES, "MaxAge": "30d"})])
-def test_the_expansion_stays_the_same(account, name, fields):
+@pytest.mark.parametrize(
+    ("name", "fields", "suffix"), [("cluster", {}, "diff"), ("kubernetes", {"Kubernetes": KUBERNETES, "MaxAge": "30d"}, "golden.yaml")]
+)
+def test_the_expansion_stays_the_same(account, name, fields, suffix):
     """A difference replaces the machines of existing clusters, or their role."""
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
     workers = {"cheap": {"Size": 2, "Type": "t4g.small", "Spot": True}}
     account.write(ControlPlane=BALANCED, Workers=workers, Access=ACCESS | {"SSHKey": key}, **fields)
-    rendered, golden = account.run("render"), Path(__file__).with_name(f"aws-{name}-hardened.golden.yaml")
+    rendered = account.run("render")
     assert "AWS_" not in rendered.replace("AWS_REGION", "")
-    if os.environ.get("INFRAKIT_UPDATE_REFERENCE"):
-        golden.write_text(rendered)
-    assert rendered == golden.read_text()
-    not_hardened = golden.with_name(f"aws-{name}.golden.yaml").read_text()
+    not_hardened = Path(__file__).with_name(f"aws-{name}.golden.yaml").read_text()
+    assert_as_recorded(rendered, Path(__file__).with_name(f"aws-{name}-hardened.{suffix}"), not_hardened)
     account.file.write_text(json.dumps(next(yaml.safe_load_all(not_hardened))))
     assert account.run("render") == not_hardened
