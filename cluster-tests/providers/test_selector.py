@@ -147,11 +147,11 @@ def interfaces(plugin, subtype):
 
 def assert_no_interface_is_lost(plugin, selector):
     direct, wrapped = interfaces(plugin, plugin.front.TYPE), interfaces(selector, "spread")
-    # These two are not instance interfaces.
+    # These are not instance interfaces, and a cluster cannot have `selector` as its provider.
     expected = {
         key: it
         for key, it in direct.items()
-        if not key.startswith(("Balancer/", "L4/"))
+        if not key.startswith(("Balancer/", "Blueprint/", "L4/"))
     }
     assert {key: wrapped.get(key) for key in expected} == expected
     for key in ("Stop/0.1.0", "Creation/0.1.0", "Data/0.1.0"):
