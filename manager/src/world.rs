@@ -100,6 +100,8 @@ pub struct Work {
 pub struct Notes {
     /// Why it was destroyed without its drain, if it was.
     pub not_drained: OnceLock<String>,
+    /// The drain did not succeed in this call. Only such calls count towards the time after which a member goes without its drain.
+    pub has_failed_drain: AtomicBool,
     /// The flavor refused the drain because the member is still needed. Time that passes like this does not count as a failing drain.
     pub is_needed: AtomicBool,
     /// The flavor names the member's own workloads as the reason, so replacing another member would not help.

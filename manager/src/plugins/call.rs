@@ -211,6 +211,7 @@ impl Plugins {
             }
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
+                work.notes.has_failed_drain.store(true, Ordering::Relaxed);
                 // Such a drain has a deadline of its own, such as the grace period of a workload.
                 let is_in_progress = error.class == Class::Unsure && error.is_still_running();
                 if is_listed && (is_in_progress || work.stays_undrained(error.class == Class::Conflict)) {

@@ -275,7 +275,9 @@ impl Tabletop {
             }
             let nothing = instance.clone();
             let drained = self.carry_out(fate, |_| nothing).await;
-            if !matches!(drained, Outcome::Done(_)) && work.stays_undrained(false) {
+            let has_failed = !matches!(drained, Outcome::Done(_));
+            work.notes.has_failed_drain.store(has_failed, std::sync::atomic::Ordering::Relaxed);
+            if has_failed && work.stays_undrained(false) {
                 return Outcome::Refused { message: "told so: it is not drained".into(), retryable: true };
             }
         }

@@ -33,7 +33,9 @@ impl Plugins {
             work.lease.held().await;
             self.provider().check_availability(instance);
             sleep_between(1, 500).await;
-            if !self.provider().drain(instance) && work.stays_undrained(false) {
+            let has_failed = !self.provider().drain(instance);
+            work.notes.has_failed_drain.store(has_failed, std::sync::atomic::Ordering::Relaxed);
+            if has_failed && work.stays_undrained(false) {
                 return refused("not drained");
             }
             if reason.preserves() {

@@ -296,7 +296,7 @@ impl<W: World> Reconciler<W> {
                 tracing::warn!(group = %self.id, intent = %id, %message, "the plugin call failed");
                 match task {
                     Some(Task::Destroy { instance, slot, .. }) => {
-                        self.stayed(&instance, now);
+                        self.time_drain(&instance, notes, now);
                         let backoff = match slot {
                             Some(slot) => Some(self.hold_slot(slot, group.target, 1, now, message.clone())),
                             None => {
@@ -333,7 +333,7 @@ impl<W: World> Reconciler<W> {
                     "the outcome of the plugin call is unknown; checking the instance list before retrying"
                 );
                 if let Some(Task::Destroy { instance, .. }) = &task {
-                    self.stayed(instance, now);
+                    self.time_drain(instance, notes, now);
                 }
                 if let Some(Task::Provision { .. }) = &task {
                     let since = self.observed.unsettled.get(&id).map_or(now, |it| it.since);
@@ -367,9 +367,13 @@ impl<W: World> Reconciler<W> {
         doubled(CRASH_BACKOFF, group.spec.healing.boots_within(), *failures)
     }
 
-    /// Notes that its end was tried without success.
-    fn stayed(&mut self, instance: &InstanceRef, now: Timestamp) {
-        self.refused.entry(instance.clone()).or_insert(Refusals { since: now, last: now }).last = now;
+    /// Measures for how long the drain of an instance has been failing. A call that failed for another reason does not count.
+    fn time_drain(&mut self, instance: &InstanceRef, notes: &Notes, now: Timestamp) {
+        if notes.has_failed_drain.load(Ordering::Relaxed) {
+            self.refused.entry(instance.clone()).or_insert(Refusals { since: now, last: now }).last = now;
+        } else {
+            self.refused.remove(instance);
+        }
     }
 
     fn on_done(&mut self, task: Option<Task>, instance: &InstanceId, group: &GroupState, now: Timestamp) {
@@ -540,7 +544,7 @@ impl<W: World> Reconciler<W> {
         self.observed.backoff.entry(slot).or_insert(backoff)
     }
 
-    /// For how long the end of the same instance was refused before.
+    /// For how long the drain of the same instance has been failing.
     pub(super) fn refused_for(&mut self, task: &Task, now: Timestamp) -> Duration {
         let Task::Destroy { instance, .. } = task else { return Duration::ZERO };
         let since = self.refused.get(instance).map_or(now, |refused| refused.since);

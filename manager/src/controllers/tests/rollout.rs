@@ -77,6 +77,21 @@ async fn one_failed_drain_does_not_destroy_a_member_that_its_flavor_has_needed_f
     assert_eq!(calls(&world, CallKind::Destroy).len(), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn failures_of_the_provider_do_not_shorten_the_wait_for_a_refused_drain() {
+    let (world, manager) = at_rest(2).await;
+    world.ends(CallKind::Destroy, Fate::Refused);
+    manager.commit(group("web", 1, "v1")).await;
+    pass(300).await;
+    let drains = calls(&world, CallKind::Drain).len();
+    world.ends(CallKind::Drain, Fate::Refused);
+    world.ends(CallKind::Destroy, Fate::Done);
+    world.until("the member is gone", |table| table.living().count() == 1).await;
+    let first_refusal = calls(&world, CallKind::Drain)[drains].at;
+    let destroyed = calls(&world, CallKind::Destroy).last().expect("it was destroyed").at;
+    assert!(destroyed - first_refusal >= Duration::from_secs(60), "{:?}", destroyed - first_refusal);
+}
+
 /// The same group, of another plugin of the tabletop.
 fn moved(mut spec: model::GroupSpec) -> model::GroupSpec {
     spec.template.instance.plugin = "tabletop/other".into();
