@@ -105,3 +105,18 @@ def test_an_apply_stores_its_secrets_and_its_objects_or_neither(front, pools):
     has_succeeded, reply = operator.curl("/v1/rpc/Objects.Apply", complete)
     assert has_succeeded, reply
     assert operator.stored().keys() - before.keys() == {"group/prod-extra", *(f"secret/{it}" for it in secrets)}
+
+
+def test_a_type_that_was_retired_since_its_first_use_is_named_when_a_pool_needs_it(front, pools):
+    operator = pools.operator
+    front.retired.add(SMALL["Type"])
+
+    def warnings(verb, fields):
+        result = operator.managers.attempt(verb, operator.write(fields), text="")
+        assert result.returncode == 0, result.stderr
+        return " ".join(result.stderr.split())
+
+    assert "no longer offered" not in warnings("apply", {"Backups": {"Keep": 3}})
+    workers = operator.properties["Workers"] | {"new": SMALL}
+    for verb in ("plan", "apply"):
+        assert "Workers.new.Type: cpx22 is no longer offered in nbg1; the provider lists these" in warnings(verb, {"Workers": workers})

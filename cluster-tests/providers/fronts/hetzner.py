@@ -47,6 +47,7 @@ class Hetzner(Front):
         # The command and the server of each action.
         self.actions = []
         self.sold_out = set(SOLD_OUT)
+        self.retired = set()
 
     def properties(self):
         return {"server_type": "cpx22", "image": "debian-12"}

@@ -16,7 +16,7 @@ from cloud import TRANSITION, Refusal
 from front import Reply, check, route
 
 from .hetzner import ERRORS, Hetzner, valid
-from .hetzner_catalog import CATALOG, CREATED
+from .hetzner_catalog import CATALOG, CREATED, DEPRECATION
 
 COLLECTIONS = ("networks", "firewalls", "placement_groups", "ssh_keys", "volumes", "load_balancers")
 RESOURCES = f"/v1/({'|'.join(COLLECTIONS)})"
@@ -224,7 +224,7 @@ class HetznerProject(Hetzner):
     def create(self, request):
         body = request.json
         location = pick(CATALOG["locations"], body.get("location", "fsn1"), "location")
-        kind = pick(CATALOG["server_types"], body["server_type"], "server type")
+        kind = self.with_stock(pick(CATALOG["server_types"], body["server_type"], "server type"))
         check(any(it["id"] == location["id"] and not it["deprecation"] for it in kind["locations"]), "unsupported location for server type")
         pick([it for it in CATALOG["images"] if it["architecture"] == kind["architecture"]], body["image"], "image")
         references = {it: body.get(it, []) for it in ("ssh_keys", "volumes")}
@@ -252,6 +252,7 @@ class HetznerProject(Hetzner):
 
     def with_stock(self, kind):
         flags = dict.fromkeys(["available", "recommended"], False) if kind["name"] in self.sold_out else {}
+        flags |= {"deprecation": DEPRECATION} if kind["name"] in self.retired else {}
         return kind | {"locations": [it | flags for it in kind["locations"]]}
 
     @route("GET", "/v1/pricing")

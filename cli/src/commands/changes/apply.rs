@@ -79,6 +79,12 @@ pub(super) async fn commit(
             shown.extend(plan.objects.into_iter().flat_map(|it| it.warnings));
             shown.iter().for_each(|it| report::warn(it));
         }
+        let mut actions = plan.groups.iter().flat_map(|it| &it.planned).flat_map(|it| &it.actions);
+        if let Some(update) =
+            cluster.as_ref().filter(|_| actions.any(|it| it.verb == "create" || it.verb == "replace"))
+        {
+            update.file.quote().await.inspect(|price| report::note(price));
+        }
         asked.if_pruned = plan.pruned;
         prune::confirm(&asked, consent.yes).await?;
         if let Some(update) = &mut cluster {

@@ -86,21 +86,28 @@ impl ClusterFile {
         )
     }
 
-    /// Returns a sentence with the price, and warns of sold-out types.
+    /// Returns a sentence with the price, and warns of types that are sold out or retired.
     pub async fn quote(&self) -> Option<String> {
         let offers = self.offers().await;
         self.stock_warnings(&offers).iter().for_each(|it| console::warn(it));
         self.monthly_price(&offers)
     }
 
-    /// For each pool whose types are all listed as sold out.
+    /// For each pool of which no type can be ordered.
     fn stock_warnings(&self, offers: &Offers) -> Vec<String> {
         let warning = |pool: &NodePool| {
             let choice = self.blueprint.choice(&self.cluster, pool)?;
-            offers.expected(&choice.types).filter(|it| !it.is_in_stock)?;
+            let state = match offers.expected(&choice.types) {
+                Some(offer) if offer.is_in_stock => return None,
+                Some(_) => "is listed as sold out",
+                // The provider has no list, or could not be asked.
+                None if offers.0.is_empty() => return None,
+                // A type is checked only when the cluster first uses it.
+                None => "is no longer offered",
+            };
             let stock = offers.alternatives(&choice.types).map(|it| format!("; {it}")).unwrap_or_default();
             Some(format!(
-                "{}: {} is listed as sold out in {}{stock}",
+                "{}: {} {state} in {}{stock}",
                 choice.field,
                 choice.types.join(", "),
                 choice.location
