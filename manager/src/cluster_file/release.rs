@@ -148,3 +148,30 @@ async fn pins_for(cluster: &Cluster, release: &str) -> Result<BTreeMap<String, S
     entries.extend(found.into_iter().map(|(key, sum)| (format!("{CHECKSUM}{key}"), sum)));
     Ok(entries)
 }
+
+#[cfg(test)]
+mod tests {
+    use model::objects::{check, key};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_mirror_whose_password_is_hidden_is_not_asked() {
+        let site = |mirror: &str| {
+            let properties = json!({
+                "Kubernetes": {"Version": "1.34.3", "Properties": {"Install": {"Mirror": mirror}}},
+                "Provider": {"Plugin": "any"},
+                "Access": {"SSHKey": "key.pub"},
+            });
+            let (spec, _) = check(key("cluster/prod").unwrap(), properties, Value::Null).unwrap();
+            download_site(&spec.read(Cluster::read)).to_owned()
+        };
+        let open = "https://me:password@mirror.test";
+        let mut hidden = json!({"Mirror": open});
+        api::literals::replace(&mut hidden, &mut |literal| Some(literal.masked(1)));
+        assert_eq!(site(open), open);
+        assert_eq!(site(hidden["Mirror"].as_str().unwrap()), DOWNLOAD_SITE);
+        assert_eq!(site("https://me:secret://password@mirror.test"), DOWNLOAD_SITE);
+    }
+}

@@ -47,6 +47,25 @@ async fn kill_leader(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_fixed_size_gets_the_warning_that_the_autoscaler_may_undo_it() {
+    let cluster = Cluster::of(1).await;
+    let web = group("web", "compute", "");
+    let schedule = "Schedules: [{Min: 1, Start: '0 8 * * *', End: '0 9 * * *'}]";
+    run(
+        &cluster,
+        0,
+        "apply -",
+        &(web.clone() + &autoscaler("a", &format!("Groups: [web], Max: 9, {schedule}"))),
+    );
+    let is_warned = |allocation: &str| {
+        run(&cluster, 0, "plan -", &web.replace("Min: 0, Max: 9", allocation))
+            .contains("may undo this resize")
+    };
+    assert!(is_warned("Size: 3"));
+    assert!(!is_warned("Min: 3, Max: 9"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bad_autoscaler_is_refused_at_plan_time() {
     let cluster = Cluster::of(1).await;
     let named = group("db", "compute", "").replace("Min: 0, Max: 9", "LogicalIDs: [x]");

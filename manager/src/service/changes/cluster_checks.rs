@@ -8,7 +8,9 @@ use api::{Code, Error, proto as pb};
 use cluster_expand::plugin::secret_name;
 use model::access::Secret;
 use model::objects::ObjectSpec;
-use model::objects::cluster::{Backups, Cluster, ConfirmedBy, Requirement, check_change, is_cluster};
+use model::objects::cluster::{
+    Backups, Cluster, ConfirmedBy, FixedField, Requirement, check_change, is_cluster,
+};
 use model::secret::SecretName;
 use model::{Description, Opaque, PluginName, State};
 use serde_json::json;
@@ -75,6 +77,18 @@ fn hardening_warnings(cluster: &Cluster, features: Features) -> Vec<String> {
     warnings
 }
 
+/// Below feature level 5, the state machine enforces neither the fixed fields nor the requirements.
+fn check_level(level: u32, required: &Result<BTreeSet<Requirement>, FixedField>) -> Result<(), Error> {
+    if level >= 5 || required.as_ref().is_ok_and(BTreeSet::is_empty) {
+        return Ok(());
+    }
+    Err(Error::new(
+        Code::Conflict,
+        "the managers cannot check this change of the cluster until all of them run 0.6.0",
+    )
+    .remedy("finish the upgrade with `infrakit cluster upgrade FILE`; nothing was changed"))
+}
+
 impl Service {
     pub(super) async fn cluster_provider(
         &self,
@@ -103,13 +117,7 @@ impl Service {
         };
         let new = spec.read(Cluster::read);
         let required = check_change(&old, &new);
-        if state.level < 5 && !required.as_ref().is_ok_and(BTreeSet::is_empty) {
-            return Err(Error::new(
-                Code::Conflict,
-                "the managers cannot check this change of the cluster until all of them run 0.6.0",
-            )
-            .remedy("finish the upgrade with `infrakit cluster upgrade FILE`; nothing was changed"));
-        }
+        check_level(state.level, &required)?;
         // The state machine refuses such a change.
         let Ok(required) = required else { return Ok(ClusterFindings::default()) };
         let mut warnings = lost_sources(&new, &old);
@@ -178,5 +186,20 @@ fn description(slot: &pb::Slot) -> Description {
         tags: Default::default(),
         properties: Some(Opaque::from_json(json!({"Addresses": slot.addresses}).to_string())),
         state: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn during_an_upgrade_only_a_change_that_needs_nothing_is_accepted() {
+        let fixed = FixedField { field: "Provider.Location", was: "here".into(), is: "there".into() };
+        for required in [Ok([Requirement::SingleControlPlane].into()), Err(fixed)] {
+            assert_eq!(check_level(4, &required).map_err(|error| error.code), Err(Code::Conflict));
+            assert_eq!(check_level(5, &required), Ok(()));
+        }
+        assert_eq!(check_level(4, &Ok(BTreeSet::new())), Ok(()));
     }
 }
