@@ -106,7 +106,8 @@ class Aws(Layer):
         """The keys of a new user with these policies or published policies. moto checks actions, but no resources or conditions."""
         documents = [json.loads((POLICIES / f"{it}-policy.json").read_text()) if isinstance(it, str) else it for it in policies]
         for document in documents:
-            actions = [action for statement in document["Statement"] for action in statement["Action"] if action not in without]
+            written = [statement["Action"] for statement in document["Statement"]]
+            actions = [action for it in written for action in ([it] if isinstance(it, str) else it) if action not in without]
             document["Statement"] = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
         return self.user(f"user{time.time_ns()}", documents)
 
