@@ -43,14 +43,16 @@ def survive(cluster, bad, good, cause, cost, meanwhile=None):
 def disturb_bad_change(cluster):
     """Returns the `meanwhile` of `survive`. While the bad machine boots, the InfraKit leader is killed, and a new worker must join."""
     before = cluster.ids()
-    worker = min(cluster.ids(POOL))
+    workers = cluster.ids(POOL)
+    # The lab's ID of a machine need not be the provider's.
+    worker = cluster.describe(POOL)["slots"][0]["instance"]
 
     def new_voters():
         return [it for it in cluster.servers(CONTROL_PLANE) if it["id"] not in before and cluster.voters().get(it["private"]) == "Reachable"]
 
     def has_new_worker():
         pool = cluster.describe(POOL)
-        return worker not in cluster.ids() and pool["ready"] == pool["desired"]
+        return not workers <= cluster.ids() and pool["ready"] == pool["desired"]
 
     def meanwhile():
         [bad] = until("the new manager votes", new_voters)
