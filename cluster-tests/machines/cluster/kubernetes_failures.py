@@ -231,7 +231,7 @@ def two_unhealthy(cluster):
 
     with cluster.stopping_first(), cluster.healing_quickly("ControlPlane"), cluster.writer().running() as writer, repeating(count_voters, 1):
         for server in broken:
-            on(server, "systemctl mask --now kubelet")
+            on(server, "systemctl disable --now kubelet")
         duration = cluster.until_replaced(*(it["id"] for it in broken))
     check(min(counts) == 2, f"the fewest managers or etcd members were {min(counts)}")
     return f"both replaced after {duration}, one at a time; {writer}"
