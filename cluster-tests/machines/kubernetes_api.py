@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from http.client import HTTPException
 from typing import Any
 
-from support import Failed
+from support import Failed, check
 
 Object = dict[str, Any]
 
@@ -46,6 +46,11 @@ class Api:
 
     def nodes(self) -> dict[str, Object]:
         return {it["metadata"]["name"]: it for it in self.call("/api/v1/nodes")["items"]}
+
+    def node_at(self, address: str) -> str:
+        names = [name for name, it in self.nodes().items() if {"type": "InternalIP", "address": address} in it["status"].get("addresses", [])]
+        check(len(names) == 1, f"the Nodes at {address} are {names}")
+        return names[0]
 
 
 def is_ready(item: Object) -> bool:

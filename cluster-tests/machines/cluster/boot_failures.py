@@ -158,7 +158,7 @@ def kubernetes_through_proxy(cluster, environment):
     with extra_worker(cluster, {"Install": install, "BootService": {"Environment": environment}}) as new:
         until("the mirror is blocked", lambda: not on(new, f"iptables -A OUTPUT -d {INTERNET} -p tcp --dport 443 -j REJECT"), interval=0.1)
         cluster.until_healthy()
-        pod = {"nodeName": cluster.node(new), "containers": [{"name": "a", "image": "absent.test/pause:1"}]}
+        pod = {"nodeName": cluster.api.node_at(new["private"]), "containers": [{"name": "a", "image": "absent.test/pause:1"}]}
         cluster.api.call(PODS, {"metadata": {"name": "mirrored"}, "spec": pod})
         until("a pod from the registry's mirror runs", lambda: is_ready(cluster.api.call(f"{PODS}/mirrored")), 120)
         cluster.api.call(f"{PODS}/mirrored", method="DELETE")

@@ -84,7 +84,7 @@ def check_proxies(cluster):
 def workers_following(cluster, present, _absent):
     """Around a rollout of the control plane. The proxy of the worker that is present does not follow at first."""
     old = cluster.servers(CONTROL_PLANE)
-    node = cluster.node(present)
+    node = cluster.api.node_at(present["private"])
     ready = []
 
     def release_proxy():
@@ -150,7 +150,7 @@ def certificates(cluster):
 def deleted_node(cluster):
     before = cluster.ids()
     server = cluster.servers(CONTROL_PLANE)[-1]
-    name = cluster.node(server)
+    name = cluster.api.node_at(server["private"])
     cluster.api.call(f"/api/v1/nodes/{name}", method="DELETE")
     on(server, "systemctl restart kubelet")
     node = until("the Node registers", lambda: cluster.api.nodes().get(name), interval=0.2)
@@ -239,7 +239,7 @@ def two_unhealthy(cluster):
 
 def hold_drains(cluster):
     for server in cluster.servers(CONTROL_PLANE):
-        pod = {"nodeName": cluster.node(server), "terminationGracePeriodSeconds": 1, "containers": [{"name": "held", "image": IMAGE}]}
+        pod = {"nodeName": cluster.api.node_at(server["private"]), "terminationGracePeriodSeconds": 1, "containers": [{"name": "held", "image": IMAGE}]}
         cluster.api.call(PODS, {"metadata": {"generateName": "held-", "labels": {"app": "held"}}, "spec": pod})
     forbid_evictions(cluster, "held")
 
