@@ -282,7 +282,8 @@ def quorum(cluster):
             on(server, STOP_ETCD)
         until("doctor gives the recovery steps", lambda: "--force-new-cluster" in cluster.doctor(), 120)
         cluster.rollout("restart", CONTROL_PLANE)
-        cluster.infrakit("instance", "replace", member)
+        # Without the API, the flavor cannot report that the worker has no volume.
+        cluster.infrakit("instance", "replace", member, "--allow-data-loss")
         until("`why` gives the reason", lambda: "no quorum" in cluster.why(CONTROL_PLANE), 60)
         # Long enough for the Nodes to have turned NotReady, if the API could record that.
         time.sleep(60)
