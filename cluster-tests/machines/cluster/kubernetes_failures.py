@@ -248,7 +248,8 @@ def blocked_rollout(cluster):
     """Without `Healing.Replace`, one machine breaks while a rollout drains another. It goes first only if it blocks that drain."""
     before = cluster.ids(CONTROL_PLANE)
     members = []
-    with cluster.stopping_first(), cluster.patched("ControlPlane", Healing={"Replace": False}):
+    # Null removes the cluster's default. With an explicit `false`, the rollout could not take the broken machine first.
+    with cluster.stopping_first(), cluster.patched("ControlPlane", Healing={"Replace": None, "UnhealthyFor": "45s"}):
         hold_drains(cluster)
         cluster.rollout("restart", CONTROL_PLANE)
         until("`why` names the budget", lambda: "held-budget" in cluster.why(CONTROL_PLANE))
