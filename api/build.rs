@@ -6,8 +6,9 @@ use std::fmt::Write;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, Value};
 
 /// The files of `infrakit.v1`.
-const NOUNS: [&str; 16] = [
+const NOUNS: [&str; 17] = [
     "access",
+    "agent",
     "boot",
     "cluster",
     "diagnosis",

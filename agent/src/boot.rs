@@ -16,10 +16,10 @@ use tokio::sync::watch;
 
 use crate::console;
 use crate::error::Error;
+pub use crate::resident::STATE_DIR;
 use directory::{DATA, Directory, FAILED, FINISHED};
 use link::Link;
 
-pub const STATE_DIR: &str = "/var/lib/infrakit-boot";
 /// Marks the first machine of `cluster create`, which has received its boot data and the managers' state over SSH.
 pub const HANDED_OVER: &str = "step-handed-over";
 

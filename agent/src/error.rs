@@ -1,4 +1,4 @@
-//! Why a boot or a backup has failed.
+//! Why a boot, a step of the agent or a backup has failed.
 
 use std::error::Error as StdError;
 use std::io;
@@ -19,6 +19,14 @@ pub enum Error {
     DamagedBootData(#[source] serde_json::Error),
     #[error("the boot step `{step}` failed")]
     StepFailed { step: String, log: PathBuf },
+    #[error("the agent's data is damaged, or comes from a later release")]
+    DamagedAgentData(#[source] serde_json::Error),
+    #[error("cannot start the service infrakit-agent")]
+    AgentNotStarted(#[source] io::Error),
+    #[error("a former leader has sent an outdated assignment")]
+    OutdatedAssignment,
+    #[error("the agent cannot apply `{step}`")]
+    CannotApply { step: String, source: io::Error },
     #[error(transparent)]
     InvalidState(raft::BadBackup),
     #[error("no cluster is applied")]

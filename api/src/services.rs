@@ -3,6 +3,7 @@
 use tonic::transport::Channel;
 
 use crate::proto::access_client::AccessClient;
+use crate::proto::agents_client::AgentsClient;
 use crate::proto::boots_client::BootsClient;
 use crate::proto::cluster_client::ClusterClient;
 use crate::proto::diagnostics_client::DiagnosticsClient;
@@ -92,6 +93,8 @@ clients! {
     sessions: SessionsClient,
     /// The boot service, for new machines.
     boots: BootsClient,
+    /// The agents on the members.
+    agents: AgentsClient,
     /// Spec files as text.
     spec_files: SpecFilesClient,
 }

@@ -1,5 +1,6 @@
 //! The commands, one file for each noun, and what they share.
 
+pub(crate) mod agent;
 pub(crate) mod backup;
 pub(crate) mod boot;
 pub(crate) mod bootstrap;

@@ -66,6 +66,7 @@ const EXAMPLES: &[&str] = &[
     "dev",
     "dev web.yaml --listen 127.0.0.1:7711",
     "boot --state-dir /var/lib/infrakit-boot",
+    "agent run",
     "bootstrap cluster.yaml",
     "bootstrap cluster.yaml --var workers=5 --disposable-seed",
     "manager start --name m1 --data-dir m1 --listen 10.0.0.1:7701 --bootstrap",

@@ -217,6 +217,9 @@ pub(crate) enum Verb {
     /// Fetch and run the boot steps of this machine; its user data starts this command
     #[command(hide = true)]
     Boot(boot::BootArgs),
+    /// Apply the managers' changes to this machine while it runs; its boot starts this command
+    #[command(hide = true)]
+    Agent(commands::agent::AgentArgs),
     /// Run one manager and its plugins, and apply spec files
     ///
     /// Everything runs in this process, in the foreground. The manager stores its state in
@@ -442,6 +445,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Up(args) => up::run(args, &global).await,
         Verb::Template(args) => interruptible(template::run(args, &global)).await,
         Verb::Boot(args) => boot::run(args).await,
+        Verb::Agent(args) => commands::agent::run(args).await,
         Verb::Bootstrap(args) => interruptible(bootstrap::run(*args, &global)).await,
         Verb::Manager(verb) => manager::run(verb, &global).await,
         Verb::Plugin(verb) => plugin::run(verb, &global).await,

@@ -51,7 +51,7 @@ def test_a_viewer_changes_nothing_through_any_route(shared, credential, tmp_path
     before, allowed, refused = admin.ok("GET", "/v1/status")["appliedIndex"], 0, 0
     for method, path, operation in operations(admin):
         # They change only the viewer's own sessions or need a machine's token, and other tests cover them.
-        if re.search(r"Sessions/(CreateLink|Close)|Access/Login|Sessions/Open|Boots/", operation["x-grpc-method"]):
+        if re.search(r"Sessions/(CreateLink|Close)|Access/Login|Sessions/Open|Boots/|Agents/Sync", operation["x-grpc-method"]):
             continue
         fields = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {}).get("properties")
         body = fields and {name: values[name] for name in fields if name in values}
@@ -70,7 +70,7 @@ def test_every_route_but_the_logins_needs_credentials(shared):
         else:
             forged = {"infrakit-asked-as": "admin", "infrakit-forwarded": "1"}
             assert anonymous.request(method, re.sub(r"{\w+}", "x", path), headers=forged).status_code == 401, path
-    assert public == {"Sessions/Open", "Access/Login", "Boots/Fetch", "Boots/Report"}
+    assert public == {"Sessions/Open", "Access/Login", "Boots/Fetch", "Boots/Report", "Agents/Sync"}
 
 
 def test_only_a_current_reusable_user_token_is_a_bearer_token(shared):

@@ -129,6 +129,9 @@ suite_cluster_data() {
 }
 
 suite_cluster_upkeep() {
+    cluster_trials hetzner swarm 3+2 in-place delete
+    cluster_trials hetzner kubernetes 3+2 in-place delete
+    cluster_trials ssh swarm 1+1 in-place delete
     cluster_trials ssh kubernetes 1+1 doctor add-ons only-ssh dead-webhook delete
     cluster_trials ssh swarm 1+1 max-age doctor delete
     cluster_trials hetzner kubernetes 1+1 no-secrets delete

@@ -2,6 +2,7 @@
 
 mod about;
 #[cfg(test)]
+mod agents;
 mod alone;
 mod auth;
 mod boot;

@@ -1,5 +1,6 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
+mod agent_steps;
 mod autoscaling;
 mod boot_log;
 mod boot_service;
@@ -79,6 +80,8 @@ pub(crate) struct Plugins {
     scopes: KnownScopes,
     boot_logs: boot_log::BootLogs,
     pub(crate) boot_reports: crate::boot::progress::Reports,
+    pub(crate) agents: crate::agents::reports::AgentReports,
+    steps: agent_steps::StepCache,
     redacting: Arc<Semaphore>,
     metrics: Metrics,
 }
@@ -112,6 +115,8 @@ impl Plugins {
             scopes: KnownScopes::default(),
             boot_logs: Default::default(),
             boot_reports: Default::default(),
+            agents: Default::default(),
+            steps: Default::default(),
             redacting: Arc::new(Semaphore::new(MAX_CONCURRENT_REDACTIONS)),
             metrics,
         }
@@ -376,20 +381,19 @@ impl World for Plugins {
         done.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
     }
 
-    async fn can_update(&self, from: &Part, to: &Part) -> Result<bool, String> {
+    async fn can_update(&self, group: &GroupId, from: &Part, to: &Part) -> Result<bool, String> {
         if no_flavor::is_none(to) {
             return Ok(false);
         }
-        let ask = async {
-            let known = self.plugin(&to.plugin, interface::FLAVOR).await?;
-            let plugin = known.client.flavors(to.plugin.subtype());
-            match plugin.can_update(&self.properties(from)?, &self.properties(to)?).await {
-                // What it accepted before it was upgraded, it may not know any more.
-                Err(error) if error.class == Class::InvalidSpec => Ok(false),
-                can => can,
-            }
-        };
-        ask.await.map_err(|error| self.redact_error(error).message_from(&to.plugin))
+        match self.changes_in_place(group, from, to).await {
+            // What it accepted before it was upgraded, it may not know any more.
+            Err(error) if error.class == Class::InvalidSpec => Ok(false),
+            can => can.map_err(|error| self.redact_error(error).message_from(&to.plugin)),
+        }
+    }
+
+    fn has_failed_steps(&self, member: &model::InstanceRef) -> bool {
+        self.agents.has_failed_update(member)
     }
 
     async fn health(&self, flavor: &Part, instance: &Description) -> spi::Verdict {

@@ -1,6 +1,7 @@
 //! The public API of one manager. Calls that need the leader are forwarded to it.
 
 mod access;
+mod agent;
 mod answers;
 mod boot;
 mod changes;
@@ -42,6 +43,7 @@ use std::time::Duration;
 use answers::{refused, unavailable};
 use api::external_grpc::proto::cloud_provider_server::CloudProviderServer;
 use api::proto::access_server::AccessServer;
+use api::proto::agents_server::AgentsServer;
 use api::proto::boots_server::BootsServer;
 use api::proto::cluster_server::ClusterServer;
 use api::proto::diagnostics_server::DiagnosticsServer;
@@ -185,6 +187,7 @@ impl Service {
             .add_service(served!(NodesServer))
             .add_service(served!(AccessServer))
             .add_service(served!(BootsServer))
+            .add_service(served!(AgentsServer))
             .add_service(served!(SecretsServer))
             .add_service(served!(FlavorsServer))
             .add_service(served!(ObjectsServer))

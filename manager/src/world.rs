@@ -230,7 +230,17 @@ pub trait World: Send + Sync + 'static {
 
     /// Asks the flavor whether an instance that was made with `from` gets what `to` says while it runs. An error says that
     /// it could not be asked; one that takes either for invalid cannot do it.
-    fn can_update(&self, from: &Part, to: &Part) -> impl Future<Output = Result<bool, String>> + Send;
+    fn can_update(
+        &self,
+        group: &model::GroupId,
+        from: &Part,
+        to: &Part,
+    ) -> impl Future<Output = Result<bool, String>> + Send;
+
+    /// Whether the latest update of the member has failed in a step of its agent, so that waiting for it is pointless.
+    fn has_failed_steps(&self, _member: &InstanceRef) -> bool {
+        false
+    }
 
     /// Asks the flavor how an instance is.
     fn health(&self, flavor: &Part, instance: &Description) -> impl Future<Output = Verdict> + Send;

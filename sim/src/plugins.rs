@@ -145,7 +145,7 @@ impl World for Plugins {
         reports
     }
 
-    async fn can_update(&self, _: &Part, _: &Part) -> Result<bool, String> {
+    async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
         self.awake().await;
         Ok(false)
     }

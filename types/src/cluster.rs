@@ -131,6 +131,7 @@ impl Cluster {
             "Provider",
             "ControlPlane",
             "Workers",
+            "Node",
             "Access",
             "Backups",
             "Notifications",
@@ -157,6 +158,7 @@ impl Cluster {
         if hardened == Some(false) {
             properties.get("Hardened").wrong("hardening cannot be turned off", "remove the field");
         }
+        pool::read_node(properties.get("Node"));
         let control_plane = properties.get("ControlPlane");
         Self {
             orchestrator,

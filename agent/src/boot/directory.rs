@@ -4,14 +4,13 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use crate::error::{Error, cannot_use};
+pub(super) use crate::resident::MANAGERS;
 
 /// The fetched boot data, and the script of the current step. Both contain secrets.
 pub(super) const DATA: &str = "data";
 pub(super) const SCRIPT: &str = "step-script";
 /// The orchestrator's data, on the first machine of `cluster restore`.
 const SNAPSHOT: &str = "step-snapshot";
-/// The managers' addresses, separated by spaces.
-pub(super) const MANAGERS: &str = "managers";
 /// The address of this machine's own manager, once manager.sh has installed the manager.
 pub(super) const OWN_MANAGER: &str = "step-own-manager";
 /// The `INFRAKIT_ADDRESS` of the latest step.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kit::boot::{named_step, step_name, steps_of};
 use spi::boot::BootData;
+use spi::steps::{Content, Step};
 use template::shell_quote;
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -16,6 +17,7 @@ use super::directory::{ADDRESS, Directory, MANAGERS, SCRIPT};
 use super::{address, firewall, manager};
 use crate::console;
 use crate::error::{Error, cannot_use};
+use crate::resident::install_command;
 
 /// Applies to named steps. Any other script may not be idempotent, so it runs again only if a reboot has interrupted it.
 const MAX_ATTEMPTS: u32 = 3;
@@ -30,6 +32,13 @@ const DONE: &str = "done";
 /// Calls the scripts by which flavors mark the end of a boot in their own cluster. See [`kit::boot::supervise`].
 const NOTIFY_FLAVORS: &str = r#"notify() { for it in "$INFRAKIT_BOOT_DIR"/report-*; do [ ! -e "$it" ] || sh -e "$it" "$1" || return; done; }"#;
 
+/// The boot applies the agent's steps with the agent's code, so a new machine equals one that was updated.
+fn apply_step(name: &str, steps: &[&Step]) -> Option<String> {
+    let input = shell_quote(&serde_json::json!(steps).to_string());
+    let command = r#""$INFRAKIT_BOOT_DIR/infrakit" agent apply --state-dir "$INFRAKIT_BOOT_DIR""#;
+    (!steps.is_empty()).then(|| named_step(name, &format!("printf %s {input} | {command}")))
+}
+
 fn scripts_of(data: &BootData) -> Vec<String> {
     let steps = steps_of(&data.script).unwrap_or_else(|| vec![&data.script]);
     let mut scripts = Vec::new();
@@ -39,8 +48,15 @@ fn scripts_of(data: &BootData) -> Vec<String> {
         scripts.push(named_step("install the SSH host key", &script));
     }
     scripts.extend((!data.firewall_rules.is_empty()).then(|| firewall::step(&data.firewall_rules)));
+    let is_file = |step: &&Step| {
+        matches!(step.content, Content::Text { .. }) && data.settings.files.contains_key(&step.path)
+    };
+    scripts.extend(apply_step("write the files", &Vec::from_iter(data.steps.iter().filter(is_file))));
     scripts.extend(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
+    // Removing a sysctl must restore the value that the orchestrator has set, so the rest comes after the flavor's scripts.
+    scripts.extend(apply_step("apply the node's settings", &Vec::from_iter(&data.steps)));
     scripts.extend(data.settings.manager.as_ref().map(|setup| manager::step(data, setup)));
+    scripts.extend(data.agent.as_ref().map(|it| named_step("start the agent", &install_command(it))));
     let notify = format!(
         "{NOTIFY_FLAVORS}\nn=0; until notify finished; do [ $((n += 1)) -lt 100 ] || exit; sleep 2; done"
     );

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import storage
 from laptops import LAPTOP
-from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL, changed, on
+from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL, changed, on, with_new_machines
 from support import check, run, say, until
 from topology import STATE
 
@@ -24,10 +24,6 @@ BOOT_TIMEOUT = 900
 
 def server_of(cluster, role):
     return next(it for it in ACCOUNT.servers() if it["id"] == cluster.databases[role].server)
-
-
-def with_new_label(spec, *path):
-    return changed(spec, *path, Labels={"round": f"r{time.time_ns()}"})
 
 
 def write_draft(cluster, spec):
@@ -170,22 +166,9 @@ def removed_hosts(cluster):
     cluster.apply(changed(spec, "Provider", Hosts=[it for it in hosts if it["address"] in used]))
 
 
-def label(cluster):
-    check_needs_consent(cluster, with_new_label(cluster.read(), "Workers", POOL), ORDERS)
-    check_needs_consent(cluster, with_new_label(cluster.read(), "ControlPlane"), CERTIFICATES)
-
-
-def ssh_key(cluster):
-    if not (LAPTOP.home / ".ssh/other").exists():
-        LAPTOP.run("ssh-keygen", "-qN", "", "-t", "ed25519", "-f", ".ssh/other")
-    original = cluster.read()
-    spec = changed(original, "Access", SSHKey="~/.ssh/other.pub")
-    if cluster.provider == "ssh":
-        # Hosts keep their own keys.
-        cluster.apply(spec)
-        cluster.apply(original)
-    else:
-        check_needs_consent(cluster, spec, ORDERS, CERTIFICATES)
+def new_template(cluster):
+    check_needs_consent(cluster, with_new_machines(cluster.read(), "Workers", POOL), ORDERS)
+    check_needs_consent(cluster, with_new_machines(cluster.read(), "ControlPlane"), CERTIFICATES)
 
 
 def replace(cluster):
@@ -308,12 +291,12 @@ def protect(cluster):
     original, member = cluster.read(), cluster.member(server_of(cluster, ORDERS))
     cluster.infrakit("instance", "protect", member)
     check_refused(cluster, cluster.deletion[1:], "protect")
-    attempt(cluster, "apply", write_draft(cluster, with_new_label(original, "Workers", POOL)), "--yes", CONSENT)
+    attempt(cluster, "apply", write_draft(cluster, with_new_machines(original, "Workers", POOL)), "--yes", CONSENT)
     until_explained(cluster, f"{cluster.name}-{POOL}", "protect")
     cluster.apply(original)
     cluster.infrakit("instance", "unprotect", member)
     # The consent has ended with its change.
-    check_needs_consent(cluster, with_new_label(original, "Workers", POOL), ORDERS)
+    check_needs_consent(cluster, with_new_machines(original, "Workers", POOL), ORDERS)
 
 
 def unpinned(cluster):
@@ -353,12 +336,12 @@ def consent(cluster):
     """The consent covers the pool's volume, and not the control plane's."""
     old = cluster.identities(POOL)
     cluster.databases.give_up(ORDERS)
-    cluster.apply(with_new_label(cluster.read(), "Workers", POOL), CONSENT)
+    cluster.apply(with_new_machines(cluster.read(), "Workers", POOL), CONSENT)
     until("the cluster is whole", cluster.check_whole, 180, 3)
     check(not old & cluster.identities(), "the worker was not replaced")
 
 
-ORDER = [smaller_pool, removed_hosts, label, ssh_key, replace, missing_version, drain_and_reboot, upgrade, short_outage, long_outage]
+ORDER = [smaller_pool, removed_hosts, new_template, replace, missing_version, drain_and_reboot, upgrade, short_outage, long_outage]
 ORDER += [drained_outage, instance_drain, stopped_runtime, broken_manager, protect, unpinned, restore, consent]
 EVENTS = {it.__name__.replace("_", "-"): it for it in ORDER}
 # After the other events, the cluster has exactly the machines that it had before.

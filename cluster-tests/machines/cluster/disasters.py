@@ -10,7 +10,7 @@ import storage
 from add_ons import DEAD_WEBHOOK, local, published, with_add_ons
 from laptops import LAPTOP
 from life_cycle import add_earlier_entries
-from subject import ACCOUNT, CONTROL_PLANE, POOL, on
+from subject import ACCOUNT, CONTROL_PLANE, POOL, on, with_new_machines
 from support import check, repeating, until
 from topology import STATE
 
@@ -304,7 +304,7 @@ def backups(cluster):
     cluster.apply(original)
     cluster.infrakit("secret", "set", "cluster.backup.secret-access-key", text="no-longer-valid")
     names, machines = storage.names(), cluster.identities()
-    changed = original | {"ControlPlane": original["ControlPlane"] | {"Labels": {"round": f"r{time.time_ns()}"}}}
+    changed = with_new_machines(original, "ControlPlane")
     cluster.write(changed)
     LAPTOP.show("infrakit", "apply", cluster.file)
     until("the doctor reports it", lambda: "the backup fails" in cluster.doctor(), 60)

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import data_events
 import host_keys
+from in_place import in_place
 from laptops import LAPTOP
 from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL
 from support import check, run, say, until
@@ -61,10 +62,11 @@ def from_release(cluster, program):
     for role in (ORDERS, data_events.CERTIFICATES):
         data_events.until_reported(cluster, role)
     cluster.apply(cluster.read())
-    data_events.label(cluster)
+    data_events.new_template(cluster)
+    in_place(cluster)
     cluster.check_whole()
     check(cluster.identities() == before, "the upgrade has replaced a machine")
-    return f"no machine replaced; 0 of {len(answers)} requests failed; both volumes are reported, and a change that would destroy them is refused"
+    return f"no machine replaced; 0 of {len(answers)} requests failed; the machines change in place, and their volumes are guarded"
 
 
 def seconds_to_heal(cluster, pool):

@@ -52,6 +52,11 @@ def changed(spec, *path, **fields):
     return spec
 
 
+def with_new_machines(spec, *path):
+    """A change of the boot's environment replaces the pool's machines."""
+    return changed(spec, *path, Flavor={"BootService": {"Environment": {"ROUND": f"r{time.time_ns()}"}}})
+
+
 @dataclass
 class Cluster(RunningCluster):
     provider: str

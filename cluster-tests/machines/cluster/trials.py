@@ -26,6 +26,7 @@ from data_events import data
 from first_run import blocked_addresses, lost_overlay, sold_out
 from hardening import harden
 from host_keys import host_keys
+from in_place import in_place
 from kills import interrupted_delete, kills
 from many_workers import many_workers
 from new_program import new_program
@@ -42,7 +43,7 @@ ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.und
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
-ALL += [host_keys, no_secrets]
+ALL += [host_keys, no_secrets, in_place]
 # These begin with a healthy cluster, and need one without a database.
 FAILURES = [*failures.TRIALS, *swarm_failures.TRIALS, *kubernetes_failures.TRIALS, *boot_failures.TRIALS, *bad_changes.TRIALS]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL + FAILURES}

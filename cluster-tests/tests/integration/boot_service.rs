@@ -1,5 +1,7 @@
 //! The boot service. A machine is a directory in which the real user data runs, with curl and `infrakit boot`.
 
+mod agent;
+
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -70,11 +72,15 @@ async fn with_files(managers: usize, options: Options) -> (Cluster, PathBuf) {
 
 /// A cluster with one member that has this script, and the member's user data.
 async fn with_member(managers: usize, script: &str) -> (Cluster, String) {
+    with_member_of(managers, &spec_with(script)).await
+}
+
+async fn with_member_of(managers: usize, spec: &str) -> (Cluster, String) {
     let environment = vec![("INFRAKIT_PROGRAMS_DIR".to_owned(), PROGRAMS.to_owned())];
     let (cluster, files) = with_files(managers, Options { environment, ..Options::default() }).await;
     assert!(cluster.run(&["secret", "set", "db"], PASSWORD.as_bytes()).status.success());
     assert!(cluster.run(&["secret", "set", "other"], b"0123456789abcdefghijklmnop").status.success());
-    cluster.commit(&spec_with(script)).await.expect("the spec is valid");
+    cluster.commit(spec).await.expect("the spec is valid");
     shows(&cluster, "why web", "has not contacted a manager yet").await;
     let mut paths = std::fs::read_dir(files).unwrap().map(|it| it.unwrap().path());
     let stored =

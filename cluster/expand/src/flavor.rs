@@ -31,6 +31,8 @@ impl Input<'_> {
         };
         let role = if pool.is_control_plane() { "manager" } else { "worker" };
         let architecture = json!(pool.architecture.map(|it| json!({"BootService": {"Architecture": it}})));
+        let [of_cluster, of_pool] =
+            pool.node.each_ref().map(|node| json!(node.is_object().then(|| json!({"BootService": node}))));
         // The generated parts are applied as patches too, which drops their null fields.
         let patches = [
             &self.orchestrator_properties(pool),
@@ -39,6 +41,8 @@ impl Input<'_> {
             provider_patch,
             &architecture,
             &self.written_add_ons(pool),
+            &of_cluster,
+            &of_pool,
             &self.cluster.flavor,
             &pool.flavor,
         ];
@@ -65,7 +69,7 @@ impl Input<'_> {
             }
             Orchestrator::Swarm { version, address_pool } => {
                 let engine = version.as_ref().map(|version| json!({"Version": version}));
-                json!({"Engine": engine, "AddressPool": control_plane_only(address_pool), "EngineLabels": labels})
+                json!({"Engine": engine, "AddressPool": control_plane_only(address_pool), "EngineLabels": labels, "NodeLabels": labels})
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Creates, restores, recovers, upgrades and deletes a cluster.
 
+mod agents;
 pub(crate) mod checks;
 pub mod create;
 pub mod delete;

@@ -392,7 +392,7 @@ mod tests {
         let admin = Principal::new("user:root".into(), Role::Admin);
         for path in &all {
             let may = own.contains(path)
-                || ["/Login", "Sessions/Open", "Boots/Fetch", "Boots/Report"]
+                || ["/Login", "Sessions/Open", "Boots/Fetch", "Boots/Report", "Agents/Sync"]
                     .iter()
                     .any(|it| path.ends_with(it));
             assert_eq!(admit(&resizer, path, not_forwarded()).is_ok(), may, "{path}");

@@ -7,7 +7,7 @@ cd "$d"
 has_systemd() { [ -d /run/systemd/system ] && [ -z "${INFRAKIT_BOOT_DIR:-}" ]; }
 # Google runs user data at every boot, and an image may have the files of the machine that it was taken from.
 if [ "$(cat token 2>/dev/null)" != "$token" ]; then
-  ! has_systemd || systemctl -q stop infrakit-boot 2>/dev/null || :
+  ! has_systemd || systemctl -q stop infrakit-boot infrakit-agent 2>/dev/null || :
   rm -f finished failed data log infrakit firewall.nft step-* report-*
   od -An -N16 -tx1 /dev/urandom | tr -d ' \n' >caller
   echo "$ca" >ca.pem

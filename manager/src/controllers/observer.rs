@@ -446,7 +446,7 @@ mod tests {
             Err("not asked here".into())
         }
 
-        async fn can_update(&self, _: &Part, _: &Part) -> Result<bool, String> {
+        async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
             Err("not asked here".into())
         }
 

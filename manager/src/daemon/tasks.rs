@@ -127,6 +127,7 @@ impl Drop for Observations {
 async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Command>) {
     let Parts { replica, clock, world, assessments, gate, members, me, .. } = parts;
     let _observations = Observations(world.clone(), assessments.clone());
+    world.agents.begin_term();
     if let Some(command) = bootstrap {
         bootstrap::propose_until_done(&replica, &command).await;
     }

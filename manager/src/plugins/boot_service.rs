@@ -9,7 +9,9 @@ use spi::boot::{BootData, BootService};
 use spi::{Class, Error, InstanceSpec};
 
 use super::Plugins;
+use super::agent_steps::has_agent;
 use super::joining::{seat_of, store_token, token_lifetime};
+use crate::agents::subject::AgentSubject;
 use crate::boot::{host_key, programs, stub};
 use crate::world::Work;
 
@@ -23,6 +25,13 @@ impl Plugins {
         if self.state().level < 4 {
             return Err(Error::invalid(
                 "BootService needs infrakit 0.5.0 on every manager; `infrakit manager ls` shows their versions",
+            ));
+        }
+        if self.state().level < 5
+            && (settings.agent || !settings.files.is_empty() || !settings.sysctls.is_empty())
+        {
+            return Err(Error::invalid(
+                "BootService: Agent, Files and Sysctls need infrakit 0.6.0 on every manager; `infrakit manager ls` shows their versions",
             ));
         }
         let program = settings.architecture.map(programs::find).transpose();
@@ -49,6 +58,11 @@ impl Plugins {
             data.firewall_rules = firewall_rules(&state, &work.group, template)?;
         }
         let seat = seat_of(work)?;
+        if has_agent(&state, &work.group, &template.flavor) {
+            data.steps = self.steps_of(&template.flavor).await?.list.clone();
+            let subject = AgentSubject::for_new_machine(&seat, state.time + token_lifetime(work));
+            data.agent = Some(subject.credential(&state));
+        }
         host_key::assign(&state, &seat, spec, &mut data)?;
         let change = BootChange::Issue { seat, lasts: token_lifetime(work), data: encode(&data)? };
         store_token(work, &state, Change::Boot { token: token.id(), change }).await

@@ -93,7 +93,7 @@ impl Plugins {
         }
         !stored.has_instance_of(&spec.template)
             || stored.flavor.plugin != spec.template.flavor.plugin
-            || self.can_update(&stored.flavor, &spec.template.flavor).await != Ok(true)
+            || self.can_update(&spec.id, &stored.flavor, &spec.template.flavor).await != Ok(true)
     }
 
     /// For `infrakit doctor`: repeats the checks of a commit for a group with `BootService`, because images and credentials expire.

@@ -88,7 +88,7 @@ impl Plugins {
         }
     }
 
-    /// The flavor brings it to the template, and it gets the fingerprint as its tag.
+    /// Its agent and its flavor bring it to the template, and it gets the fingerprint as its tag.
     pub(super) async fn update(
         &self,
         known: &TemplateRecord,
@@ -96,6 +96,7 @@ impl Plugins {
         lease: &Lease,
     ) -> Result<(), spi::Error> {
         let (flavor, part) = (&known.template.flavor, &known.template.instance);
+        self.await_agent(known, instance).await?;
         let plugin = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         {
             let _turn = plugin.pace.turn().await;

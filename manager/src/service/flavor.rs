@@ -23,7 +23,10 @@ impl Flavors for Service {
         let state = self.read().await?.state;
         let of_groups = join_all(state.groups.values().map(|it| self.findings_of(&it.spec)));
         let (of_groups, of_packages) = tokio::join!(of_groups, self.check_packages(&state));
-        let findings = of_groups.into_iter().flatten().chain(of_packages).collect();
+        let of_agents = state.groups.values().flat_map(|group| {
+            self.world.check_agents(&state, group).into_iter().map(|finding| in_group(&group.spec, finding))
+        });
+        let findings = of_groups.into_iter().flatten().chain(of_agents).chain(of_packages).collect();
         Ok(Response::new(pb::FlavorFindings { findings }))
     }
 
@@ -92,8 +95,10 @@ impl Service {
             }
             Err(_) => vec![Finding::bad("the flavor's check timed out", "see the plugin's log")],
         };
-        let named =
-            |it: Finding| pb::FlavorFinding { group: spec.id.to_string(), what: it.what, remedy: it.remedy };
-        findings.into_iter().chain(replacement).map(named).collect()
+        findings.into_iter().chain(replacement).map(|finding| in_group(spec, finding)).collect()
     }
+}
+
+fn in_group(spec: &GroupSpec, finding: Finding) -> pb::FlavorFinding {
+    pb::FlavorFinding { group: spec.id.to_string(), what: finding.what, remedy: finding.remedy }
 }

@@ -1,5 +1,7 @@
 //! The flavor property `BootService`. A flavor only has to accept it: the managers read it, and deliver the flavor's boot script.
 
+mod live;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
@@ -8,6 +10,8 @@ use types::Opaque;
 
 use crate::error::Error;
 use crate::ssh_keys::{AuthorizedKey, KeyError};
+use crate::steps::{Content, Step};
+pub use live::without_live_settings;
 
 /// The user that `BootService.AuthorizedKeys` creates.
 pub const ADMIN_USER: &str = "infrakit-admin";
@@ -32,8 +36,30 @@ pub struct BootService {
     /// this itself if its provider has no firewall.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub firewall: bool,
+    /// Runs the agent on each member, with which `AuthorizedKeys`, `Files` and `Sysctls` change without replacing the member. The
+    /// agent gives the managers root on the running machine. The pools of a `cluster` always have it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub agent: bool,
+    /// Files by their absolute paths. They are written before the boot script runs.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, MachineFile>,
+    /// Kernel parameters, such as `vm.max_map_count: 262144`. They are set after the boot script has run.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sysctls: BTreeMap<String, String>,
     /// Runs an InfraKit manager on each member, as the last boot step.
     pub manager: Option<ManagerSetup>,
+}
+
+/// A file on each member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct MachineFile {
+    /// The file's text, which may contain `secret://NAME`.
+    pub content: String,
+    /// The permissions in octal, such as `"0755"`. The default is `"0644"`, or `"0600"` if the text contains a secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<String>,
 }
 
 /// A processor architecture.
@@ -107,6 +133,7 @@ impl BootService {
                 Err(why) => return Err(Error::invalid(format!("BootService.AuthorizedKeys[{at}] {why}"))),
             }
         }
+        read.check_live_settings()?;
         if let Some(manager) = &read.manager {
             check_names("Manager.Environment", &manager.environment, "_")?;
             check_names("Manager.Options", &manager.options, "_-.")?;
@@ -156,6 +183,22 @@ pub struct BootData {
     /// The nftables rules for `BootService.Firewall`, or nothing.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub firewall_rules: String,
+    /// The steps of the property and of the flavor.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
+    /// The [`AgentCredential`] of a machine that gets the agent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent: Option<AgentCredential>,
+}
+
+/// What identifies an agent to the managers.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct AgentCredential {
+    /// Names the machine. Only the managers interpret it.
+    pub subject: String,
+    /// A token for each certificate authority that signs now, or will sign next.
+    pub tokens: Vec<String>,
 }
 
 impl BootData {
@@ -174,6 +217,9 @@ impl BootData {
         plugins.extend(
             children.filter_map(|it| it["Plugin"].as_str()?.split(['/', '@']).next().map(str::to_owned)),
         );
-        Ok(Self { script, settings, plugins, ..Self::default() })
+        let mut steps = settings.steps(&template.flavor.properties);
+        // The user data writes the keys. Only an agent needs them as a step.
+        steps.retain(|step| !matches!(step.content, Content::AuthorizedKeys(_)));
+        Ok(Self { script, settings, plugins, steps, ..Self::default() })
     }
 }

@@ -59,6 +59,7 @@ pub static ALL: &[Extension] = &[
     per_type(id::DRY_RUN, &[FLAVOR], Always),
     per_type(id::LOST, &[FLAVOR], Always),
     per_type(id::SCOPES, &[FLAVOR], Always),
+    per_type(id::STEPS, &[FLAVOR], Always),
     per_type(id::VOLUMES, &[FLAVOR], Always),
     per_type(id::WORKLOADS, &[FLAVOR], Always),
     per_type(id::OWN_LOGICAL_ID, &[FLAVOR], Never("a spec can name a flavor that reads all logical IDs")),

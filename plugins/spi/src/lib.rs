@@ -123,6 +123,7 @@ mod server;
 mod shortage;
 mod socket;
 pub mod ssh_keys;
+pub mod steps;
 mod transport;
 mod turns;
 pub mod volumes;

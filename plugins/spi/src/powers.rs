@@ -61,6 +61,9 @@ pub const WORKLOADS: &str = "Workloads/0.1.0";
 /// An extension of flavor plugins: they report the data on their members' own disks (`Flavor.Volumes`).
 pub const VOLUMES: &str = "Volumes/0.1.0";
 
+/// An extension of flavor plugins: they name the files that the agent on their members maintains (`Flavor.Steps`).
+pub const STEPS: &str = "Steps/0.1.0";
+
 /// An extension of instance plugins: its objects are the types whose instances hold data.
 pub const DATA: &str = "Data/0.1.0";
 

@@ -456,7 +456,7 @@ impl World for Machines {
         Ok(())
     }
 
-    async fn can_update(&self, _: &Part, _: &Part) -> Result<bool, String> {
+    async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
         Ok(false)
     }
 

@@ -22,6 +22,7 @@ const COMMON_KEYS: &[&str] = &[
     "Architecture",
     "Labels",
     "Taints",
+    "Node",
     "Properties",
     "Flavor",
     "Updating",
@@ -43,6 +44,8 @@ pub struct NodePool {
     pub architecture: Option<&'static str>,
     pub labels: Tags,
     pub taints: Option<Vec<String>>,
+    /// The cluster's `Node`, and then its own, as merge patches for `BootService`.
+    pub node: [Value; 2],
     pub is_spot: bool,
     /// Its own, or that of the cluster.
     pub max_age: Option<Millis>,
@@ -111,6 +114,11 @@ fn read_types(field: &Field<'_>) -> Vec<String> {
         field.wrong(format!("the list has `{}` twice", excerpt(&types[twice])), "remove one of them");
     }
     types
+}
+
+/// The boot service checks the entries.
+pub(super) fn read_node(node: Field<'_>) -> Value {
+    node.with_only(&["Files", "Sysctls"]).map()
 }
 
 impl NodePool {
@@ -182,6 +190,7 @@ impl NodePool {
             architecture: pool.get("Architecture").choice(&["amd64", "arm64"]),
             labels: pool.get("Labels").tags(),
             taints: (!taints.is_absent()).then(|| taints.texts()),
+            node: [cluster.get("Node").map(), read_node(pool.get("Node"))],
             is_spot: pool.get("Spot").flag().unwrap_or(false),
             max_age: read_max_age(&pool.get("MaxAge").or(cluster.get("MaxAge"))),
             discards_data: pool.get("Data").choice(&["Keep", "Discard"]) == Some("Discard"),

@@ -103,6 +103,12 @@ pub(crate) fn launcher(
     peers: &[String],
 ) -> Result<String, Failure> {
     let cannot = |why: String| Failure::new("cannot prepare this machine's boot steps").cause(why);
+    if settings.agent {
+        return Err(cannot(
+            "BootService.Agent: no manager exists yet that could enroll this machine's agent".to_owned(),
+        )
+        .remedy("remove Agent from the manager group, and set it afterwards, which replaces the members"));
+    }
     let mut data = BootData::new(&seat.group.template, settings, script)?;
     data.logical_id = seat.logical_id.map(ToString::to_string).unwrap_or_default();
     data.join_token = api::FIRST.to_owned();

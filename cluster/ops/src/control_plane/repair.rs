@@ -118,7 +118,8 @@ pub(crate) async fn reconnect_workers(
         // The flavor replaces the token whenever a new machine has joined.
         let token = manager.run(&script(file, "join_token")).await?;
         let arguments = [&address, &nodes, &token].map(|it| shell_quote(it)).join(" ");
-        logins.remote(worker, Some(seed))?.run(&script(file, &format!("reconnect {arguments}"))).await
+        let commands = format!("redirect_agent {}\nreconnect {arguments}", shell_quote(&address));
+        logins.remote(worker, Some(seed))?.run(&script(file, &commands)).await
     };
     let reconnect_or_warn = async |worker: &Asset| {
         if reconnect(&worker.instance).await.is_err()

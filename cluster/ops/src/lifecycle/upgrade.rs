@@ -1,4 +1,5 @@
-//! `infrakit cluster upgrade`: replaces the managers' program in place. New machines download theirs from the managers, so no spec changes.
+//! `infrakit cluster upgrade`: replaces the managers' and the agents' program in place. New machines download theirs from the managers, so
+//! no spec changes.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use sha2::{Digest, Sha256};
 use spi::boot::Architecture;
 
 use super::handover::{read_program, upload_other_programs};
-use super::program;
+use super::{agents, program};
 use crate::access::credentials::save_key;
 use crate::access::home;
 use crate::access::ssh::Remote;
@@ -138,6 +139,7 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
     if applied.cluster.backups.is_some() {
         console::note(&save_key(&client, name).await?);
     }
+    agents::install_all(&file, &repair::groups(&applied), &client).await?;
     Ok(format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))
 }
 

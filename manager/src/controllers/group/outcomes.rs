@@ -185,6 +185,12 @@ impl<W: World> Reconciler<W> {
         now: Timestamp,
     ) {
         self.tending.remove(&instance);
+        if what == Upkeep::Update {
+            self.observed.failed_updates.remove(&instance);
+            if ended.is_err() && self.shared.world.has_failed_steps(&instance) {
+                self.observed.failed_updates.insert(instance.clone(), template);
+            }
+        }
         match &ended {
             Err(message) => {
                 tracing::warn!(

@@ -160,8 +160,9 @@ impl<W: World> Reconciler<W> {
         }
         let (old, new) = (group.template_of(from).clone(), group.template().clone());
         let (world, completion) = (self.shared.world.clone(), self.completion.clone());
+        let id = self.id.clone();
         self.tasks.spawn_boxed(async move {
-            let told = caught(world.can_update(&old.template.flavor, &new.template.flavor)).await;
+            let told = caught(world.can_update(&id, &old.template.flavor, &new.template.flavor)).await;
             let _ =
                 completion.send(Completion::Compared(from, to, told.unwrap_or_else(|| Err(DEFECT.into()))));
         });

@@ -194,7 +194,7 @@ impl Service {
         let new = &group.template().template.flavor;
         for (from, known) in group.templates.iter().filter(|(from, _)| group.differs_by_flavor(**from)) {
             // Of one that does not answer it is foretold that members are replaced, as they will be if it says no.
-            if let Ok(can) = self.world.can_update(&known.template.flavor, new).await {
+            if let Ok(can) = self.world.can_update(id, &known.template.flavor, new).await {
                 told.insert((*from, group.target), can);
             }
         }

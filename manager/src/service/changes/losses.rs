@@ -89,7 +89,7 @@ impl Service {
     async fn is_updated_in_place(&self, group: &GroupState, template: Revision, spec: &GroupSpec) -> bool {
         let old = &group.template_of(template).template.flavor;
         group.differs_by_flavor_from(template, &spec.template)
-            && self.world.can_update(old, &spec.template.flavor).await == Ok(true)
+            && self.world.can_update(&spec.id, old, &spec.template.flavor).await == Ok(true)
     }
 }
 

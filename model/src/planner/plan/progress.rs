@@ -78,7 +78,10 @@ impl<'a> Planner<'a> {
             at >= rollout.since && (bakes || self.monitor_end(member).is_some_and(|end| at <= end))
         };
         let (from, timeout) = match member.health {
-            Verdict::Ready if updated.is_some_and(|it| !it.done) => (began, deadline),
+            Verdict::Ready if updated.is_some_and(|it| !it.done) => {
+                let has_failed = self.observed.failed_updates.get(member.instance) == Some(&member.template);
+                (began, if has_failed { Millis(0) } else { deadline })
+            }
             Verdict::Ready => return,
             Verdict::Booting => (began, deadline),
             Verdict::Unhealthy { since } if was_observed(since) => (since, Millis(0)),

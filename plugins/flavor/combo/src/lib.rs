@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use spi::steps::Step;
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{
@@ -260,6 +261,14 @@ impl Flavors for Combo {
             }
         }
         Ok(true)
+    }
+
+    async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        let mut all = Vec::new();
+        for child in self.children(properties)? {
+            all.extend(child.flavor.steps(&child.properties).await.map_err(of_child(&child.name))?);
+        }
+        Ok(all)
     }
 
     async fn sources(&self, properties: &Opaque, allocation: &Allocation) -> Result<Vec<Source>, Error> {

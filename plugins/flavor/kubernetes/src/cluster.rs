@@ -13,6 +13,7 @@ use spi::{Class, Context, Error};
 use crate::add_ons::memory::AddOnMemory;
 use crate::api::{ApiServer, ApiServers};
 use crate::connect::{CLIENT_LIFETIME, client_config};
+use crate::declared::Declared;
 use crate::encryption::Rewrites;
 use crate::etcd::Etcd;
 use crate::inventory::Inventory;
@@ -45,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) absent_urls: Memo<Option<http::StatusCode>>,
     /// The zones of the Nodes that lack a zone label, by cluster and Node. A health check knows the zone, but may change nothing.
     pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
+    /// What was declared for the Nodes that do not record it yet, by cluster and Node.
+    pub(crate) unrecorded: Mutex<BTreeMap<String, BTreeMap<String, Declared>>>,
     pub(crate) inventories: Mirrors<Inventory>,
     pub(crate) pods: Mirrors<Pods>,
     pub(crate) recent_members: RecentMembers,
@@ -67,6 +70,7 @@ impl Default for Shared {
             published: Memo::new(Duration::from_secs(8)),
             absent_urls: Memo::new(Duration::from_secs(30)),
             missing_zones: Mutex::default(),
+            unrecorded: Mutex::default(),
             inventories: Mirrors::default(),
             pods: Mirrors::default(),
             recent_members: RecentMembers::default(),

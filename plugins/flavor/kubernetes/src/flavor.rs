@@ -15,6 +15,7 @@ use types::{Allocation, Description, Health, Opaque, Problem};
 use crate::api::ADMINS;
 use crate::cluster::{Cluster, Shared, not_yet};
 use crate::cluster_settings::ClusterSettings;
+use crate::declared::Declared;
 use crate::drain::Unfinished;
 use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
@@ -294,12 +295,14 @@ impl Flavors for Flavor {
         let (mut from, to) = (Properties::read(from)?, Properties::read(to)?);
         // A new machine would do nothing about an entry that was removed, or moved to `AddOns`.
         from.fields.kube_add_ons.retain(|it| to.fields.kube_add_ons.contains(it));
-        Ok(from.for_machines() == to.for_machines())
+        let evicts = Declared::by(&to, self.role).evicts_pods_of(&Declared::by(&from, self.role));
+        Ok(!evicts && from.for_machines() == to.for_machines())
     }
 
-    /// The changes that `can_update` accepts affect only the plugin's later calls.
-    async fn update(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
-        Ok(())
+    async fn update(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let cluster = self.cluster(properties)?;
+        let machine = machine(instance)?;
+        step(format!("cannot update the Node {}", machine.node), cluster.update_declared(&machine)).await
     }
 
     async fn review(&self, properties: &Opaque, _: &Allocation) -> Result<Review, Error> {

@@ -114,6 +114,7 @@ impl Cluster<'_> {
                 false => unhealthy(format!("the Node {name} does not exist")),
             };
         };
+        self.note_declared(&node);
         let has_cloud_controller = self.properties.fields.cloud_provider.is_some();
         // A cloud controller has its own names for the zones.
         if !has_cloud_controller {

@@ -15,6 +15,7 @@ mod cluster_settings;
 mod connect;
 mod cordon;
 mod core_dns;
+mod declared;
 mod downloads;
 mod drain;
 mod encryption;

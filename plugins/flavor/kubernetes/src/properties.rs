@@ -79,10 +79,12 @@ pub(crate) struct Fields {
     /// For the control plane: manifests that each new control-plane machine applies in this order. Adding or changing one replaces the
     /// machines, so prefer `AddOns`.
     pub(crate) kube_add_ons: Vec<AddOn>,
-    /// Labels of the Nodes. A kubelet may not set most labels in the namespaces `kubernetes.io` and `k8s.io`.
+    /// Labels of the Nodes. A kubelet may not set most labels in the namespaces `kubernetes.io` and `k8s.io`. A change
+    /// replaces no machine.
     labels: BTreeMap<String, String>,
     /// Taints of the Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`. By default, control-plane Nodes get kubeadm's
-    /// `NoSchedule` taint, and workers get none. With `[]`, pods can run on the control plane.
+    /// `NoSchedule` taint, and workers get none. With `[]`, pods can run on the control plane. Only a new `NoExecute` taint replaces
+    /// the machines.
     taints: Option<Vec<String>>,
     /// For workers: the GPUs of each machine. A member is healthy only while its Node offers exactly this many `nvidia.com/gpu`.
     /// The Nodes get the taint `nvidia.com/gpu=present:NoSchedule`, unless `Taints` has a taint with that key.
@@ -283,7 +285,7 @@ impl Properties {
         Ok(warnings)
     }
 
-    /// The properties without those that no machine ever sees.
+    /// The properties without those that no machine ever sees, and those that change through the API server.
     pub(crate) fn for_machines(self) -> Self {
         let fields = Fields {
             add_ons: BTreeMap::new(),
@@ -293,8 +295,17 @@ impl Properties {
             control_plane: None,
             version: None,
             capacity: Capacity::default(),
+            labels: BTreeMap::new(),
+            taints: None,
             ..self.fields
         };
-        Self { fields, node_deadline: Duration::ZERO, capacity: Amounts::new(), ..self }
+        Self {
+            fields,
+            node_deadline: Duration::ZERO,
+            capacity: Amounts::new(),
+            labels: BTreeMap::new(),
+            taints: None,
+            ..self
+        }
     }
 }

@@ -92,6 +92,11 @@ impl Cluster<'_> {
         {
             tracing::debug!(why, "cannot label Nodes with their zones; will retry");
         }
+        if !self.context.read_only
+            && let Err(why) = self.record_declared().await
+        {
+            tracing::debug!(why, "cannot record the declared labels and taints of Nodes; will retry");
+        }
         review
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::boot;
+use spi::steps::Step;
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Review, Source, Verdict};
@@ -21,7 +22,7 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
-use crate::{address_pool, hardware, pinning, reconnect, volumes, workloads};
+use crate::{address_pool, hardware, node_labels, pinning, reconnect, volumes, workloads};
 
 /// The flavor of managers or of workers.
 pub(crate) struct Nodes {
@@ -167,7 +168,7 @@ impl Nodes {
     }
 
     /// The boot steps around the built-in script.
-    fn steps(&self, properties: &Properties, script: String) -> Vec<String> {
+    fn boot_steps(&self, properties: &Properties, script: String) -> Vec<String> {
         if properties.written.boot_service.is_none() {
             return vec![script];
         }
@@ -273,7 +274,7 @@ impl Flavors for Nodes {
         let script = match read.script {
             Some(_) => script::followed_by(&script, &spec.init),
             None => boot::join(&[
-                ("the Swarm flavor", &boot::supervise(&self.steps(&read, script))),
+                ("the Swarm flavor", &boot::supervise(&self.boot_steps(&read, script))),
                 ("Init", &spec.init),
             ])
             .map_err(|why| why.to_string()),
@@ -326,6 +327,14 @@ impl Flavors for Nodes {
         let verdict = judge(self.role, &who, &nodes, past);
         if let (true, Health::Healthy, Who::Link(link)) = (self.engines.config.rotate, verdict.health, &who) {
             known.rotate(link).await;
+        }
+        // Only a manager of the Swarm can label a node, and a successor must have its labels before its predecessor is drained.
+        if verdict.health == Health::Healthy
+            && let Some(node) = who.among(&nodes).into_iter().find(|it| it.state == State::Ready)
+            && node_labels::is_unlabelled(node, &read.node_labels)
+            && let Err(error) = node_labels::apply(&*known.engine, node, &read.node_labels).await
+        {
+            return Ok(Verdict::new(Health::Unknown, error.message));
         }
         if verdict.health == Health::Healthy
             && let Some(gpus) = &read.gpus
@@ -435,9 +444,17 @@ impl Flavors for Nodes {
         Ok(Properties::read(from)?.makes_the_same(&Properties::read(to)?))
     }
 
-    /// The next question goes to the new engine.
-    async fn update(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
+    async fn update(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let read = Properties::read(properties)?;
+        let known = self.engines.of(&read)?;
+        for node in Who::is(instance).among(&known.engine.nodes().await?) {
+            node_labels::apply(&*known.engine, node, &read.node_labels).await?;
+        }
         Ok(())
+    }
+
+    async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        Ok(Properties::read(properties)?.steps())
     }
 }
 

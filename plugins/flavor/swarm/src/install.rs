@@ -7,6 +7,8 @@ use serde_json::{Map, Value, json};
 use template::shell_quote;
 
 const SCRIPT: &str = include_str!("install.sh");
+/// The one key of `Engine.Config` that changes on a running machine.
+pub(crate) const MIRRORS: &str = "registry-mirrors";
 
 /// How Docker Engine is installed and configured.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
@@ -20,7 +22,8 @@ pub(crate) struct Installation {
     /// The apt sources to install the package from, as the text of a `.sources` file. By default, those of the image, and for
     /// `docker-ce` also download.docker.com.
     apt_sources: String,
-    /// The content of `/etc/docker/daemon.json`, such as `registry-mirrors`. It replaces the image's file.
+    /// The content of `/etc/docker/daemon.json`, such as `registry-mirrors`. It replaces the image's file. With the agent, a change of
+    /// `registry-mirrors` replaces no machine.
     config: Map<String, Value>,
 }
 
@@ -52,6 +55,19 @@ impl Installation {
             );
         }
         problems
+    }
+
+    /// `None` if `registry-mirrors` is not a list of strings.
+    pub(crate) fn mirrors(&self) -> Option<Vec<String>> {
+        self.config.get(MIRRORS).map_or(Some(Vec::new()), |list| serde_json::from_value(list.clone()).ok())
+    }
+
+    /// The settings that the agent cannot change.
+    pub(crate) fn without_mirrors(mut self) -> Self {
+        if self.mirrors().is_some() {
+            self.config.remove(MIRRORS);
+        }
+        self
     }
 
     pub(crate) fn step(&self) -> String {

@@ -22,6 +22,7 @@ mod address;
 mod address_pool;
 mod config;
 mod convert;
+mod daemon_config;
 mod docker;
 mod drain;
 mod engine;
@@ -32,6 +33,7 @@ mod flavor;
 mod hardware;
 mod install;
 mod link;
+mod node_labels;
 mod node_list;
 mod nodes;
 mod overlays;
@@ -133,6 +135,7 @@ pub fn plugin(config: Config) -> Plugin {
         .maintaining()
         .with_workloads()
         .with_volumes()
+        .with_steps()
         .with_scopes()
         .handling_lost_instances()
         .telling_sources()

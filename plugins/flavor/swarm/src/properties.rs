@@ -7,13 +7,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use spi::Error;
 use spi::boot::BootService;
+use spi::steps::Step;
 use types::{Allocation, Opaque};
 
 use crate::address::{Address, Written as WrittenAddress};
 use crate::engine::Role;
 use crate::hardware::{Capacity, Gpus, MISSING_LABEL, MODEL_LABEL};
 use crate::install::Installation;
-use crate::{address_pool, link};
+use crate::{address_pool, daemon_config, link};
 
 /// The settings for a group of Docker Swarm managers (`swarm/manager`) or workers (`swarm/worker`).
 #[derive(Debug, Clone, Default, Deserialize, Serialize, JsonSchema)]
@@ -33,9 +34,13 @@ pub(crate) struct Written {
     /// managers with `LogicalIDs` need it; otherwise it is required.
     #[serde(rename = "SwarmJoinIP")]
     join_ip: Option<String>,
-    /// Labels to add to Docker Engine on each machine. Existing labels are kept.
+    /// Labels to add to Docker Engine on each machine. Existing labels are kept. With the agent, a change replaces no machine.
     #[serde(rename = "EngineLabels")]
     labels: Option<BTreeMap<String, String>>,
+    /// Labels of the Swarm's nodes, for constraints such as `node.labels.tier==db`. A change replaces no machine. Labels that were
+    /// set with `docker node update` are kept.
+    #[serde(rename = "NodeLabels", skip_serializing_if = "Option::is_none")]
+    node_labels: Option<BTreeMap<String, String>>,
     /// The Docker Engine through which the plugin manages the Swarm. It must be a Swarm manager, or the
     /// machine that will become the first manager. Defaults to the plugin's `host` option.
     #[serde(rename = "Docker")]
@@ -86,6 +91,7 @@ pub(crate) struct Properties {
     pub(crate) join: Option<IpAddr>,
     /// `EngineLabels`, and the label with the model of the GPUs.
     pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) node_labels: BTreeMap<String, String>,
     pub(crate) address_pool: Option<ipnet::Ipv4Net>,
     pub(crate) capacity: Capacity,
     pub(crate) gpus: Option<Gpus>,
@@ -117,7 +123,11 @@ impl Properties {
             wrong.push("Engine: this field works only with the built-in boot script; set BootService on this flavor, and do not set InitScriptTemplateURL".to_owned());
         }
         let mut labels = written.labels.clone().unwrap_or_default();
-        wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label(key, value)));
+        wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label("EngineLabels", key, value)));
+        let node_labels = written.node_labels.clone().unwrap_or_default();
+        // A cluster has the same labels in both fields, and a mistake in them is reported once.
+        let own_labels = node_labels.iter().filter(|(key, value)| labels.get(*key) != Some(*value));
+        wrong.extend(own_labels.filter_map(|(key, value)| wrong_label("NodeLabels", key, value)));
         let (capacity, gpus) = (written.capacity.clone().unwrap_or_default(), written.gpus.clone());
         wrong.extend(capacity.problems().into_iter().chain(gpus.iter().flat_map(Gpus::problems)));
         let model = gpus.as_ref().and_then(|it| it.model.clone());
@@ -134,9 +144,18 @@ impl Properties {
             .as_deref()
             .and_then(|it| address_pool::parse(it).map_err(|why| wrong.push(why)).ok());
         match (join_ip, engine) {
-            (Ok(join), Ok(engine)) if wrong.is_empty() => {
-                Ok(Self { written, attachments, script, join, labels, address_pool, capacity, gpus, engine })
-            }
+            (Ok(join), Ok(engine)) if wrong.is_empty() => Ok(Self {
+                written,
+                attachments,
+                script,
+                join,
+                labels,
+                node_labels,
+                address_pool,
+                capacity,
+                gpus,
+                engine,
+            }),
             (join, engine) => {
                 wrong.splice(0..0, [join.err(), engine.err()].into_iter().flatten());
                 Err(refused(&wrong))
@@ -221,12 +240,25 @@ impl Properties {
         logical_id.parse::<IpAddr>().is_ok_and(|address| Some(address) == self.join)
     }
 
-    /// Whether instances of both are alike, once they have joined.
+    /// Whether the agent can maintain the engine's labels and mirrors. A user's own script may set them in another way.
+    fn has_steps(&self) -> bool {
+        self.written.boot_service.is_some() && self.script.is_none()
+    }
+
+    pub(crate) fn steps(&self) -> Vec<Step> {
+        let mirrors = self.written.installation.as_ref().and_then(Installation::mirrors).unwrap_or_default();
+        Vec::from_iter(self.has_steps().then(|| daemon_config::step(&self.labels, mirrors)))
+    }
+
+    /// Whether instances of both are alike, once they have joined and have been given their steps and node labels.
     pub(crate) fn makes_the_same(&self, other: &Self) -> bool {
-        let of = |it: &Self| (it.attachments.clone(), it.labels.clone(), it.script.clone(), it.gpus.clone());
-        of(self) == of(other)
+        let installation = |it: &Self| it.written.installation.clone().unwrap_or_default().without_mirrors();
+        self.attachments == other.attachments
+            && self.script == other.script
+            && self.gpus == other.gpus
             && self.written.boot_service == other.written.boot_service
-            && self.written.installation == other.written.installation
+            && installation(self) == installation(other)
+            && (self.has_steps() || self.labels == other.labels)
     }
 
     /// What an instance gets attached.
@@ -243,7 +275,7 @@ fn refused(wrong: &[String]) -> Error {
 /// The beginnings of labels that an engine keeps for itself.
 const RESERVED: [&str; 3] = ["com.docker.", "io.docker.", "org.dockerproject."];
 
-fn wrong_label(key: &str, value: &str) -> Option<String> {
+fn wrong_label(field: &str, key: &str, value: &str) -> Option<String> {
     let is_odd = |c: char| c.is_whitespace() || c.is_control() || c == '=';
     let why = if key.is_empty() {
         "the label name is empty".to_owned()
@@ -259,7 +291,7 @@ fn wrong_label(key: &str, value: &str) -> Option<String> {
         let reserved = RESERVED.iter().find(|reserved| key.starts_with(*reserved))?;
         format!("Docker Engine reserves labels that begin with `{reserved}`")
     };
-    Some(format!("EngineLabels.{}: {why}; change or remove the label", key.escape_debug()))
+    Some(format!("{field}.{}: {why}; change or remove the label", key.escape_debug()))
 }
 
 fn wrong_attachments(attachments: &BTreeMap<String, Vec<Attached>>) -> Vec<String> {

@@ -84,8 +84,11 @@ pub(crate) fn labels(node: &Node) -> (Labels, Labels) {
             .map(|(key, value)| label("", key, value)),
     );
     shared.extend(node.plugins.iter().map(|(kind, name)| (plugin_label(kind, name), String::new())));
-    // They are set with `docker node update`, so a new member has none of them.
-    own.extend(node.spec.labels.iter().map(|(key, value)| label(NODE_LABELS, key, value)));
+    for (key, value) in &node.spec.labels {
+        // A new member lacks the labels that were set with `docker node update`.
+        let labels = if crate::node_labels::is_declared(node, key) { &mut shared } else { &mut own };
+        labels.extend([label(NODE_LABELS, key, value)]);
+    }
     for (key, value) in &node.labels {
         let is_own = key.starts_with(link::KEY) || key == MISSING_LABEL;
         let labels = if is_own { &mut own } else { &mut shared };
@@ -116,6 +119,7 @@ fn template(role: Role, properties: &Properties, nodes: &[workloads::Node]) -> w
     template.capacity.extend(properties.gpus.iter().map(|it| (GPU.to_owned(), it.count.into())));
     template.labels.extend([label("", ROLE, role.as_str())]);
     template.labels.extend(properties.labels.iter().map(|(key, value)| label(ENGINE_LABELS, key, value)));
+    template.labels.extend(properties.node_labels.iter().map(|(key, value)| label(NODE_LABELS, key, value)));
     template
 }
 

@@ -7,7 +7,7 @@ select_part() {
     local unit
     case $1 in
         boot)
-            units=(infrakit-boot infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*' infrakit-firewall) packages=() links=
+            units=(infrakit-boot infrakit-agent infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*' infrakit-firewall) packages=() links=
             paths=(/var/lib/infrakit{,-backups,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
                 /lib/systemd/system/infrakit{,-plugins}.service
                 /lib/systemd/system/infrakit-backup{.socket,@.service} /etc/systemd/system/sockets.target.wants/infrakit-backup.socket
@@ -259,9 +259,14 @@ reset_host() {
     echo "infrakit: resetting the host"
     # Stopping infrakit-boot spares its children.
     systemctl kill infrakit-boot 2>/dev/null || :
-    stop_units infrakit-ssh-boot infrakit-boot
-    rm -f /etc/systemd/system/multi-user.target.wants/infrakit-boot.service
+    stop_units infrakit-ssh-boot infrakit-boot infrakit-agent
+    rm -f /etc/systemd/system/multi-user.target.wants/infrakit-{boot,agent}.service
     parts=$(installed_parts)
+    # The agent has the earlier state of every file and sysctl that it has changed.
+    if [[ -e /var/lib/infrakit-boot/step-agent-record && -x /var/lib/infrakit-boot/infrakit ]]; then
+        /var/lib/infrakit-boot/infrakit agent undo
+        rm /var/lib/infrakit-boot/step-agent-record
+    fi
     [ ! -e "$member/reset" ] || { sh -e "$member/reset"; rm "$member/reset"; }
     for part in $parts; do
         select_part "$part"

@@ -14,7 +14,8 @@ use super::instance::InstanceSpec;
 use crate::context::{Context, CredentialsRequest, Review, Scope};
 use crate::error::{Class, Error};
 use crate::object::{Interface, Method};
-use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE, VOLUMES, WORKLOADS};
+use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, STEPS, UPDATE, VOLUMES, WORKLOADS};
+use crate::steps::Step;
 use crate::volumes::{VolumeQuery, VolumeReport};
 use crate::workloads::Snapshot;
 
@@ -40,6 +41,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Credentials", SCOPES),
         Method::extension("Workloads", WORKLOADS),
         Method::extension("Volumes", VOLUMES),
+        Method::extension("Steps", STEPS),
     ],
 };
 
@@ -147,6 +149,15 @@ pub trait Flavors: Send + Sync + 'static {
     async fn update(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let _ = properties;
         Err(Error::new(Class::InvalidSpec, format!("this flavor cannot update `{}` in place", instance.id)))
+    }
+
+    /// What the agent on each member maintains for these properties. The result must depend on nothing else. Only for plugins that
+    /// list `Steps/0.1.0`.
+    ///
+    /// [`can_update`](Self::can_update) may accept a change that the steps carry out. The managers replace members without an agent.
+    async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        let _ = properties;
+        Ok(Vec::new())
     }
 
     /// Moves the work of an instance away, which stays: ends when it has none. Idempotent: it is repeated until it succeeds.

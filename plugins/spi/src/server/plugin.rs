@@ -219,6 +219,12 @@ impl Plugin {
         self.enable(powers::VOLUMES)
     }
 
+    /// The flavor names files that the agent on its members maintains (`Steps/0.1.0`).
+    #[must_use]
+    pub fn with_steps(self) -> Self {
+        self.enable(powers::STEPS)
+    }
+
     /// The plugin can tell what changed since an earlier listing (`Changes/0.1.0`).
     #[must_use]
     pub fn telling_changes(self) -> Self {

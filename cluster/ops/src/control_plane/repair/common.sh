@@ -15,6 +15,12 @@ within() { # seconds, command
     done
 }
 
+# The agent of a surviving worker knows only the old managers. It learns the other new ones from this one.
+redirect_agent() { # address
+    case $1 in *:*) set -- "[$1]" ;; esac
+    [ ! -e $boot/managers ] || echo "$1:7701" >$boot/managers
+}
+
 # Only a leader answers this.
 has_leader() { timeout 5 /usr/bin/infrakit --host /var/lib/infrakit/manager.sock secret ls; }
 is_working() { has_leader && has_quorum; }

@@ -40,6 +40,19 @@ async fn a_worker_without_gpus_gets_no_label_taint_or_tag_for_them() {
 }
 
 #[tokio::test]
+async fn labels_and_taints_change_in_place_unless_a_new_taint_evicts_pods() {
+    let flavor = Managers::new().flavor(Role::Worker).0;
+    let before = properties(json!({"Taints": ["old:NoExecute"]}));
+    for (changes, expected) in [
+        (json!({"Labels": {"team": "shop"}}), true),
+        (json!({"Taints": ["old:NoExecute", "new=1:NoSchedule"]}), true),
+        (json!({"Taints": ["old=1:NoExecute"]}), false),
+    ] {
+        assert_eq!(flavor.can_update(&before, &properties(changes)).await, Ok(expected));
+    }
+}
+
+#[tokio::test]
 async fn a_change_of_capacity_replaces_no_machine_but_a_change_of_gpus_does() {
     let (flavor, before) = (Managers::new().flavor(Role::Worker).0, properties(json!({})));
     for (changes, expected) in

@@ -389,3 +389,35 @@ async fn only_a_worker_of_the_boot_service_is_contacted_and_only_while_it_is_dow
         assert_eq!(fake.world().contacted.len() > 2, is_contacted, "a member that leaves a warm pool");
     }
 }
+
+#[tokio::test]
+async fn labels_and_mirrors_change_in_place_only_where_the_agent_can_maintain_them() {
+    let workers = flavor(Role::Worker, &Arc::new(Fake::default()));
+    let with = |base: &str, field: &str| Opaque::from_json(base.replacen('{', &format!("{{{field},"), 1));
+    for (base, field, can) in [
+        (ASSIGNED, r#""EngineLabels":{"a":"b"}"#, true),
+        (ASSIGNED, r#""Engine":{"Config":{"registry-mirrors":["https://mirror"]}}"#, true),
+        (ASSIGNED, r#""Engine":{"Config":{"data-root":"/data"}}"#, false),
+        (r#"{"SwarmJoinIP":"10.0.0.1"}"#, r#""EngineLabels":{"a":"b"}"#, false),
+        (r#"{"BootService":{},"InitScriptTemplateURL":"str://x"}"#, r#""EngineLabels":{"a":"b"}"#, false),
+    ] {
+        let from = Opaque::from_json(base);
+        let to = with(base, field);
+        assert_eq!(workers.can_update(&from, &to).await, Ok(can), "{base} {field}");
+        assert_eq!(workers.steps(&from).await != workers.steps(&to).await, can, "{base} {field}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_gets_its_labels_when_it_has_joined_and_when_they_change() {
+    let fake = Arc::new(Fake::of(vec![fake::node("a", "a")]));
+    let workers = flavor(Role::Worker, &fake);
+    let with =
+        |labels: &str| Opaque::from_json(format!(r#"{{"SwarmJoinIP":"10.0.0.1","NodeLabels":{labels}}}"#));
+    let tier = || fake.world().nodes[0].spec.labels.get("tier").cloned();
+    let verdict = workers.healthy(&with(r#"{"tier":"db"}"#), &fake::member("a")).await.unwrap();
+    assert_eq!((verdict.health, tier().as_deref()), (Health::Healthy, Some("db")));
+    assert_eq!(workers.can_update(&with(r#"{"tier":"db"}"#), &with("{}")).await, Ok(true));
+    workers.update(&with("{}"), &fake::member("a")).await.unwrap();
+    assert_eq!(tier(), None);
+}

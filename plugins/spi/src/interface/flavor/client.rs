@@ -8,7 +8,7 @@ use types::{Allocation, Description, Opaque};
 
 use super::messages::{
     AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials,
-    Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, ValidateFlavor, Volumes, health_of,
+    Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, Steps, ValidateFlavor, Volumes, health_of,
 };
 use super::{Flavors, Index, Source, Verdict, no_maintenance};
 use crate::bounds;
@@ -19,8 +19,9 @@ use crate::error::{Class, Error};
 use crate::finding::Finding;
 use crate::interface::instance::{InstanceSpec, Spec};
 use crate::json::{Any, any};
-use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE, VOLUMES};
+use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, STEPS, UPDATE, VOLUMES};
 use crate::rpc::Typed;
+use crate::steps::Step;
 use crate::volumes::{VolumeQuery, VolumeReport};
 use crate::workloads::Snapshot;
 
@@ -173,6 +174,18 @@ impl Flavors for Remote {
             context: self.context().await?,
         };
         Ok(self.ask::<_, Volumes>("Flavor.Volumes", &params).await?.reports)
+    }
+
+    async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        if !self.serves(STEPS).await? {
+            return Ok(Vec::new());
+        }
+        let params = ValidateFlavor {
+            r#type: self.subtype.clone(),
+            properties: any(properties),
+            ..Default::default()
+        };
+        Ok(self.ask::<_, Steps>("Flavor.Steps", &params).await?.steps)
     }
 
     async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {

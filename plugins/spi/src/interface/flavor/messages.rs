@@ -8,6 +8,7 @@ use crate::allocation::AllocationMethod;
 use crate::context::{CredentialsRequest, Review, Scope, SecretValues};
 use crate::interface::instance::{Described, Spec};
 use crate::json::Any;
+use crate::steps::Step;
 use crate::volumes::VolumeReport;
 
 #[derive(Serialize, Deserialize, Default)]
@@ -120,6 +121,13 @@ pub(super) struct Healthy {
     /// An extension, too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) leads: bool,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Steps {
+    pub(super) r#type: String,
+    pub(super) steps: Vec<Step>,
 }
 
 #[derive(Serialize, Deserialize, Default)]

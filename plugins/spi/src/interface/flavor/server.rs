@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::messages::{
     AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare,
-    Prepared, Reviewed, Scopes, Sources, ValidateFlavor, Volumes, number_of,
+    Prepared, Reviewed, Scopes, Sources, Steps, ValidateFlavor, Volumes, number_of,
 };
 use super::{Flavors, Index};
 use crate::call::Call;
@@ -106,6 +106,11 @@ impl Object for Served {
                 let members = members.map(|it| VolumeQuery { instance: it.instance.into(), known: it.known });
                 let reports = flavor.volumes(&opaque(it.properties), &Vec::from_iter(members)).await?;
                 rpc::done(&Volumes { r#type: it.r#type, reports })
+            }
+            "Steps" => {
+                let it: ValidateFlavor = request.params()?;
+                let steps = flavor.steps(&opaque(it.properties)).await?;
+                rpc::done(&Steps { r#type: it.r#type, steps })
             }
             "Scopes" => {
                 let it: ValidateFlavor = request.params()?;

@@ -1,0 +1,64 @@
+//! How the agent finds the managers and identifies itself, and its installation as a service.
+
+use std::path::Path;
+
+use spi::boot::AgentCredential;
+use template::shell_quote;
+
+use super::machine::run_script;
+use crate::error::{Error, cannot_use};
+
+/// The managers' addresses, separated by spaces.
+pub const MANAGERS: &str = "managers";
+/// The user data deletes every `step-*` file that an image has from another machine.
+const CREDENTIAL: &str = "step-agent-credential";
+const UNIT_PATH: &str = "/etc/systemd/system/infrakit-agent.service";
+const UNIT: &str = include_str!("infrakit-agent.service");
+
+#[derive(PartialEq)]
+pub(super) struct Enrollment {
+    pub(super) credential: AgentCredential,
+    pub(super) managers: Vec<String>,
+}
+
+impl Enrollment {
+    pub(super) fn read(state_dir: &Path) -> Result<Self, Error> {
+        let read = |name: &str| {
+            let path = state_dir.join(name);
+            std::fs::read_to_string(&path).map_err(cannot_use(&path))
+        };
+        Ok(Self {
+            credential: serde_json::from_str(&read(CREDENTIAL)?).map_err(Error::DamagedAgentData)?,
+            managers: read(MANAGERS)?.split_whitespace().map(str::to_owned).collect(),
+        })
+    }
+
+    pub(super) fn write(&self, state_dir: &Path) -> Result<(), Error> {
+        write(&state_dir.join(MANAGERS), &self.managers.join(" "), 0o600)?;
+        write(&state_dir.join(CREDENTIAL), &serde_json::json!(self.credential).to_string(), 0o600)
+    }
+}
+
+fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
+    spi::write_atomically(path, text, mode).map_err(cannot_use(path))
+}
+
+/// The shell command that runs [`install`] with the program in `$INFRAKIT_BOOT_DIR`. No command line has the credential.
+pub fn install_command(credential: &AgentCredential) -> String {
+    let input = shell_quote(&serde_json::json!(credential).to_string());
+    format!(
+        r#"printf %s {input} | "$INFRAKIT_BOOT_DIR/infrakit" agent install --state-dir "$INFRAKIT_BOOT_DIR""#
+    )
+}
+
+/// Stores a credential in JSON, and starts the service. Without systemd, or in another directory, the user starts the agent.
+pub async fn install(state_dir: &Path, credential: &str) -> Result<(), Error> {
+    serde_json::from_str::<AgentCredential>(credential).map_err(Error::DamagedAgentData)?;
+    write(&state_dir.join(CREDENTIAL), credential, 0o600)?;
+    if state_dir != Path::new(super::STATE_DIR) || !Path::new("/run/systemd/system").is_dir() {
+        return Ok(());
+    }
+    write(Path::new(UNIT_PATH), UNIT, 0o644)?;
+    let start = "systemctl -q enable infrakit-agent && systemctl --no-block restart infrakit-agent";
+    run_script(start).await.map_err(Error::AgentNotStarted)
+}

@@ -1,0 +1,4 @@
+//! What the managers know of the agents on the members. None of it is in the log.
+
+pub(crate) mod reports;
+pub(crate) mod subject;

@@ -1,0 +1,163 @@
+//! The steps of a template, and the part that a member's agent has in an update in place.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use model::objects::cluster::{Cluster, is_cluster};
+use model::problem::excerpt;
+use model::state::TemplateRecord;
+use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, PluginName, State};
+use parking_lot::Mutex;
+use spi::boot::{BootService, without_live_settings};
+use spi::steps::Step;
+use spi::{Class, Error, Finding, Flavors, interface};
+use tokio::sync::OnceCell;
+
+use super::{Plugins, no_flavor};
+
+/// An upgraded flavor may have other steps for the same properties.
+const CACHE_LIFETIME: Duration = Duration::from_secs(60);
+/// An update waits this long for the agent before it shows why it waits. It is then repeated.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
+const SILENT_AGENT_REMEDY: &str = "check `systemctl status infrakit-agent` on the machine; `infrakit cluster upgrade FILE` installs or repairs the agents of a cluster";
+
+#[derive(Default)]
+pub(crate) struct Steps {
+    pub(crate) list: Vec<Step>,
+    pub(crate) digest: String,
+}
+
+type CachedSteps = (Instant, Arc<OnceCell<Arc<Steps>>>);
+
+/// By the flavor, and a digest of its properties with and without their secrets. All agents of a group share one call of the flavor.
+#[derive(Default)]
+pub(super) struct StepCache(Mutex<BTreeMap<(PluginName, model::access::TokenId), CachedSteps>>);
+
+/// Whether the members that are created from this flavor get the agent.
+pub(super) fn has_agent(state: &State, group: &GroupId, flavor: &Part) -> bool {
+    let is_pool = || {
+        let mut clusters = state.objects.iter().filter(|(key, _)| is_cluster(key));
+        clusters.any(|(_, cluster)| cluster.spec.read(Cluster::read).groups.contains(group))
+    };
+    state.level >= 5
+        && !no_flavor::is_none(flavor)
+        && BootService::of(&flavor.properties).ok().flatten().is_some_and(|it| it.agent || is_pool())
+}
+
+fn has_admin_user(properties: &Opaque) -> Result<bool, Error> {
+    Ok(BootService::of(properties)?.is_some_and(|it| !it.authorized_keys.is_empty()))
+}
+
+impl Plugins {
+    /// The steps of `BootService` and of the flavor, with the values of their secrets.
+    pub(crate) async fn steps_of(&self, flavor: &Part) -> Result<Arc<Steps>, Error> {
+        let properties = self.properties(flavor)?;
+        let digest = api::token_id([flavor.properties.as_json(), properties.as_json()].concat().as_bytes());
+        let cell = {
+            let mut cache = self.steps.0.lock();
+            cache.retain(|_, (at, _)| at.elapsed() < CACHE_LIFETIME);
+            let entry = cache.entry((flavor.plugin.clone(), digest));
+            entry.or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
+        };
+        let fetch = async {
+            let mut list = BootService::of(&properties)?.unwrap_or_default().steps(&flavor.properties);
+            let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
+            list.extend(session.client.flavors(flavor.plugin.subtype()).steps(&properties).await?);
+            Ok::<_, Error>(Arc::new(Steps { digest: spi::steps::digest(&list), list }))
+        };
+        cell.get_or_try_init(|| fetch).await.cloned().map_err(|error| self.redact_error(error))
+    }
+
+    pub(super) async fn changes_in_place(
+        &self,
+        group: &GroupId,
+        from: &Part,
+        to: &Part,
+    ) -> Result<bool, Error> {
+        let session = self.plugin(&to.plugin, interface::FLAVOR).await?;
+        let flavor = session.client.flavors(to.plugin.subtype());
+        let old = self.properties(from)?;
+        let new = self.properties(to)?;
+        if !has_agent(&self.state(), group, from) {
+            return Ok(flavor.can_update(&old, &new).await?
+                && flavor.steps(&old).await? == flavor.steps(&new).await?);
+        }
+        // The user data creates that user, and only if there is a key.
+        Ok(has_admin_user(&old)? == has_admin_user(&new)?
+            && flavor.can_update(&without_live_settings(&old), &without_live_settings(&new)).await?)
+    }
+
+    /// A change that affects no step, such as that of an add-on, does not depend on the agents.
+    async fn changes_steps(&self, group: &GroupState, digest: &str) -> bool {
+        for other in group.templates.values() {
+            if !self.steps_of(&other.template.flavor).await.is_ok_and(|steps| steps.digest == digest) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Waits until the member's agent has applied the steps of the template. The agent gets them as soon as the log has the update.
+    pub(super) async fn await_agent(
+        &self,
+        known: &TemplateRecord,
+        instance: &Description,
+    ) -> Result<(), Error> {
+        let state = self.state();
+        let flavor = &known.template.flavor;
+        let member = InstanceRef::new(&known.template.instance.plugin, &instance.id);
+        self.agents.set_failed_update(&member, false);
+        let group = state.groups.values().find(|group| group.occupied(&member).is_some());
+        let Some(group) = group.filter(|group| has_agent(&state, &group.spec.id, flavor)) else {
+            return Ok(());
+        };
+        let steps = self.steps_of(flavor).await?;
+        if !self.changes_steps(group, &steps.digest).await {
+            return Ok(());
+        }
+        let deadline = tokio::time::Instant::now() + AGENT_TIMEOUT;
+        loop {
+            let changed = self.agents.changed.notified();
+            let why = match self.agents.get(&member) {
+                Some(report) if report.failed == steps.digest => {
+                    self.agents.set_failed_update(&member, true);
+                    return Err(Error::new(Class::Conflict, report.failure));
+                }
+                Some(report) if report.applied == steps.digest => return Ok(()),
+                Some(_) => "its agent has not applied the change yet".to_owned(),
+                None => format!("its agent does not contact the managers; {SILENT_AGENT_REMEDY}"),
+            };
+            if tokio::time::timeout_at(deadline, changed).await.is_err() {
+                return Err(Error::new(Class::Unavailable, why));
+            }
+        }
+    }
+
+    /// For `infrakit doctor`: the ready members whose agent is silent, or cannot apply their steps.
+    pub(crate) fn check_agents(&self, state: &State, group: &GroupState) -> Vec<Finding> {
+        let agent_templates =
+            group.templates.iter().filter(|(_, it)| has_agent(state, &group.spec.id, &it.template.flavor));
+        let agent_templates = Vec::from_iter(agent_templates.map(|(revision, _)| *revision));
+        let needs_agent = |member: &&InstanceRef| {
+            group.occupied(member).is_some_and(|it| it.is_ready() && agent_templates.contains(&it.template))
+        };
+        let members = Vec::from_iter(group.members().filter(needs_agent));
+        let silent = members.iter().filter(|member| self.agents.is_silent(member));
+        let silent = Vec::from_iter(silent.map(|member| member.id.as_str())).join(", ");
+        let mut findings = Vec::new();
+        if !silent.is_empty() {
+            let what = format!(
+                "these members cannot change in place, because no agent calls from them: {}",
+                excerpt(&silent)
+            );
+            findings.push(Finding::bad(what, SILENT_AGENT_REMEDY));
+        }
+        findings.extend(members.iter().find_map(|member| {
+            let report = self.agents.get(member).filter(|report| !report.failed.is_empty())?;
+            let remedy = "correct the setting or the machine; the agent tries again every five minutes";
+            Some(Finding::bad(format!("member {}: {}", member.id, report.failure), remedy))
+        }));
+        findings
+    }
+}

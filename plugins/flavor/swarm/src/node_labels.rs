@@ -1,0 +1,75 @@
+//! The property `NodeLabels`. A node records which of its labels are declared, so that labels that were set by hand stay.
+
+use std::collections::BTreeMap;
+
+use spi::{Class, Error};
+
+use crate::engine::{Engine, Node, NodeSpec};
+
+/// The node label with the names of the declared labels, separated by spaces.
+const DECLARED: &str = "infrakit_link_declared";
+
+type Labels = BTreeMap<String, String>;
+
+pub(crate) fn is_declared(node: &Node, name: &str) -> bool {
+    node.spec.labels.get(DECLARED).is_some_and(|names| names.split(' ').any(|it| it == name))
+}
+
+/// Whether the node has never had declared labels, as when it has just joined.
+pub(crate) fn is_unlabelled(node: &Node, declared: &Labels) -> bool {
+    !declared.is_empty() && !node.spec.labels.contains_key(DECLARED)
+}
+
+/// Another value for a label that was set by hand would stop the tasks that the label has placed there.
+fn labelled(node: &Node, declared: &Labels) -> Result<Labels, Error> {
+    let mut labels = node.spec.labels.clone();
+    labels.retain(|name, _| !is_declared(node, name));
+    for (name, value) in declared {
+        if let Some(own) = labels.insert(name.clone(), value.clone()).filter(|own| own != value) {
+            let node = &node.hostname;
+            let why = format!(
+                "swarm: the label {name}={own} was set by hand on the node {node}; declare another name, or run \
+                 `docker node update --label-rm {name} {node}`"
+            );
+            return Err(Error::new(Class::Conflict, why));
+        }
+    }
+    if !declared.is_empty() || labels.contains_key(DECLARED) {
+        labels.insert(DECLARED.to_owned(), Vec::from_iter(declared.keys().map(String::as_str)).join(" "));
+    }
+    Ok(labels)
+}
+
+/// Fails if the node has changed since it was read.
+pub(crate) async fn apply(engine: &dyn Engine, node: &Node, declared: &Labels) -> Result<(), Error> {
+    let labels = labelled(node, declared)?;
+    if labels != node.spec.labels {
+        engine.update(&node.id, node.version, &NodeSpec { labels, ..node.spec.clone() }).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake;
+
+    fn labels(pairs: &[(&str, &str)]) -> Labels {
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_change_touches_only_the_declared_labels() {
+        let mut node = fake::node("a", "a");
+        node.spec.labels = labels(&[("db", "primary")]);
+        assert_eq!(labelled(&node, &labels(&[])), Ok(node.spec.labels.clone()));
+        assert!(labelled(&node, &labels(&[("db", "true")])).is_err_and(|it| it.message.contains("by hand")));
+
+        node.spec.labels = labelled(&node, &labels(&[("rack", "1"), ("tier", "web")])).unwrap();
+        node.spec.labels = labelled(&node, &labels(&[("rack", "2")])).unwrap();
+        assert_eq!(node.spec.labels, labels(&[("db", "primary"), ("rack", "2"), (DECLARED, "rack")]));
+
+        node.spec.labels = labelled(&node, &labels(&[])).unwrap();
+        assert_eq!(node.spec.labels, labels(&[("db", "primary"), (DECLARED, "")]));
+    }
+}
