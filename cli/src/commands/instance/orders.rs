@@ -135,7 +135,11 @@ fn progress(
     let mut in_slot = group.slots.iter().filter(|it| it.slot == member.slot);
     let is_done = match (order, own) {
         (Order::Drain, Some(it)) => !it.has_pending_order && it.state == "Drained",
-        (Order::Restart | Order::Activate, Some(it)) => !it.has_pending_order && it.state == "Ready",
+        // A member that was drained before its restart stays drained.
+        (Order::Restart, Some(it)) => {
+            !it.has_pending_order && matches!(it.state.as_str(), "Ready" | "Drained")
+        }
+        (Order::Activate, Some(it)) => !it.has_pending_order && it.state == "Ready",
         (Order::Drain | Order::Restart | Order::Activate, None) => {
             return Err(Failure::new(format!("{} is no longer a member of `{}`", member.instance, group.id))
                 .remedy(format!("`infrakit why {}` shows what happened", place(member))));
@@ -156,4 +160,26 @@ fn progress(
         .remedy(format!("the request is stored; run `infrakit resume {}` to carry it out", group.id)));
     }
     Ok(ControlFlow::Continue(group.waits.first().map_or(&group.summary, |it| &it.message).clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_restart_of_a_drained_member_ends_without_its_activation() {
+        let member = pb::Member { group: "web".into(), slot: "0".into(), instance: "i-1".into() };
+        let is_done = |order: Order, has_pending_order: bool| {
+            let slot = pb::Slot {
+                instance: "i-1".into(),
+                state: "Drained".into(),
+                has_pending_order,
+                ..Default::default()
+            };
+            let group = pb::Group { slots: vec![slot], ..Default::default() };
+            progress(&group, &member, order).is_ok_and(|it| it.is_break())
+        };
+        assert!(is_done(Order::Restart, false));
+        assert!(!is_done(Order::Restart, true) && !is_done(Order::Activate, false));
+    }
 }
