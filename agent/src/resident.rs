@@ -81,6 +81,7 @@ struct Connection {
 struct Failure {
     digest: String,
     message: String,
+    attempt: u64,
 }
 
 struct Agent {
@@ -127,6 +128,7 @@ impl Agent {
             applied: self.machine.applied(),
             failed: failure.digest,
             failure: failure.message,
+            attempt: failure.attempt,
             lineage,
             index,
         };
@@ -134,18 +136,23 @@ impl Agent {
         if assignment.version.is_empty() {
             return Ok(());
         }
-        self.machine.enter_generation((assignment.lineage, assignment.index))?;
+        let generation = (assignment.lineage, assignment.index);
+        if generation < self.machine.generation() {
+            return Err(Error::OutdatedAssignment);
+        }
         let credential = AgentCredential { subject: assignment.subject, tokens: assignment.tokens };
         let enrollment = Enrollment { credential, managers: assignment.managers };
         if enrollment != known {
             enrollment.write(state_dir)?;
         }
-        let steps: Vec<Step> = serde_json::from_str(&assignment.steps).map_err(Error::DamagedAgentData)?;
-        let result = self.machine.apply(&steps).await;
-        self.failure =
-            result.err().map(|error| Failure { digest: digest(&steps), message: describe(&error) });
-        if let Some(failure) = &self.failure {
-            console::warn(&failure.message);
+        if !assignment.steps.is_empty() {
+            let steps: Vec<Step> =
+                serde_json::from_str(&assignment.steps).map_err(Error::DamagedAgentData)?;
+            self.machine.set_generation(generation);
+            self.failure = self.machine.apply(&steps).await.err().map(|error| {
+                console::warn(&describe(&error));
+                Failure { digest: digest(&steps), message: describe(&error), attempt: assignment.attempt }
+            });
         }
         self.version = assignment.version;
         self.converged_at = Instant::now();

@@ -68,15 +68,24 @@ pub fn lost_sources(new: &Cluster, old: &Cluster) -> Vec<String> {
     old.access.from.iter().filter(is_lost).map(warning).collect()
 }
 
+/// The flavor properties that a cluster's file has under another name.
+const RENAMED_PROPERTIES: [(&str, &str); 4] = [
+    ("EngineLabels", "Labels"),
+    ("NodeLabels", "Labels"),
+    ("BootService.Files", "Node.Files"),
+    ("BootService.Sysctls", "Node.Sysctls"),
+];
+
 /// Names a property of a pool's group as the cluster's file spells it. The file's author has not seen the list of flavors.
 pub fn field_of_property(is_flavor: bool, path: &str) -> String {
     match (is_flavor, path.split_once(".Properties.")) {
         (false, _) if path.is_empty() => "the provider's settings".to_owned(),
         (false, _) => format!("the provider's setting {path}"),
-        (true, Some((_, field))) => match field.strip_prefix("EngineLabels") {
-            Some(label) => format!("Labels{label}"),
-            None => field.to_owned(),
-        },
+        (true, Some((_, field))) => {
+            let renamed =
+                |(property, own): (&str, &str)| Some(format!("{own}{}", field.strip_prefix(property)?));
+            RENAMED_PROPERTIES.into_iter().find_map(renamed).unwrap_or_else(|| field.to_owned())
+        }
         (true, None) => "the settings".to_owned(),
     }
 }

@@ -1,8 +1,8 @@
 //! The manager daemon as a library: it connects the model, the Raft replica, the plugins and the API.
 
 mod about;
-#[cfg(test)]
 mod agents;
+#[cfg(test)]
 mod alone;
 mod auth;
 mod boot;

@@ -1,6 +1,6 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
-mod agent_steps;
+pub(crate) mod agent_steps;
 mod autoscaling;
 mod boot_log;
 mod boot_service;

@@ -197,13 +197,9 @@ impl Machine {
         self.record.generation
     }
 
-    /// Refuses the assignment of a former leader. The generation is stored with the next change.
-    pub(super) fn enter_generation(&mut self, generation: (u32, u64)) -> Result<(), Error> {
-        if generation < self.record.generation {
-            return Err(Error::OutdatedAssignment);
-        }
+    /// The generation is stored with the next change.
+    pub(super) fn set_generation(&mut self, generation: (u32, u64)) {
         self.record.generation = generation;
-        Ok(())
     }
 
     /// If a step fails, the machine returns to the steps that it had.
@@ -235,7 +231,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Continues after a failure, so that one broken step cannot keep a removed key in place. Returns the first failure.
+    /// Continues after a failure, so that one broken step does not keep the others from being corrected. Returns the first failure.
     async fn converge(&mut self, steps: &[Step]) -> Result<(), Error> {
         let failed = |name: &str, source| Error::CannotApply { step: name.to_owned(), source };
         let mut result = Ok(());

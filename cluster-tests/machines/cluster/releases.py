@@ -34,7 +34,7 @@ def confirm_host_keys(cluster):
     shell = ("infrakit", "--host", cluster.name, "ssh", cluster.member(worker), "true")
     check(host_keys.entry(cluster, worker) in LAPTOP.show(*shell, succeeds=False), "the refusal does not name the worker's key")
     others = cluster.servers(CONTROL_PLANE) if cluster.managers > 1 else []
-    LAPTOP.show("infrakit", "cluster", "trust", cluster.file, *(host_keys.entry(cluster, it) for it in (worker, *others)))
+    LAPTOP.show("infrakit", "cluster", "trust", cluster.file, *(host_keys.entry(cluster, it) for it in (*cluster.servers(POOL), *others)))
     LAPTOP.show(*shell)
 
 

@@ -18,6 +18,8 @@ pub(crate) struct AgentReport {
     pub(crate) failed: String,
     /// The reason for that, redacted.
     pub(crate) failure: String,
+    /// The attempt that has failed.
+    pub(crate) attempt: u64,
 }
 
 #[derive(Default)]

@@ -291,7 +291,7 @@ impl<W: World> Reconciler<W> {
             is_held || !is_full && group.wants(slot)
         });
         self.observed.in_place.retain(|(_, to), _| *to == group.target);
-        self.observed.failed_updates.retain(|_, to| *to == group.target);
+        self.observed.failed_updates.retain(|member, _| group.care.mark(member).is_updating());
         self.observed.not_compared.retain(|(_, to), _| *to == group.target);
         let is_updating = |it: &InstanceRef| group.care.mark(it).is_updating();
         self.observed.update_called.retain(|it, _| is_updating(it));

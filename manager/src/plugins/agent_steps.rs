@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use model::objects::cluster::{Cluster, is_cluster};
 use model::problem::excerpt;
 use model::state::TemplateRecord;
-use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, PluginName, State};
+use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, PluginName, Revision, State};
 use parking_lot::Mutex;
 use spi::boot::{BootService, without_live_settings};
 use spi::steps::Step;
@@ -43,6 +43,11 @@ pub(super) fn has_agent(state: &State, group: &GroupId, flavor: &Part) -> bool {
     state.level >= 5
         && !no_flavor::is_none(flavor)
         && BootService::of(&flavor.properties).ok().flatten().is_some_and(|it| it.agent || is_pool())
+}
+
+/// Changes when an operator resumes the rollout, so that the member's agent tries a failed step again.
+pub(crate) fn attempt_of(group: &GroupState, member: &InstanceRef) -> u64 {
+    if group.care.mark(member).is_updating() { group.rollout.since.0 } else { 0 }
 }
 
 fn has_admin_user(properties: &Opaque) -> Result<bool, Error> {
@@ -88,10 +93,15 @@ impl Plugins {
             && flavor.can_update(&without_live_settings(&old), &without_live_settings(&new)).await?)
     }
 
-    /// A change that affects no step, such as that of an add-on, does not depend on the agents.
+    /// Whether a member may have other steps than these. A change that affects no step, such as that of an add-on, needs no agent.
     async fn changes_steps(&self, group: &GroupState, digest: &str) -> bool {
-        for other in group.templates.values() {
-            if !self.steps_of(&other.template.flavor).await.is_ok_and(|steps| steps.digest == digest) {
+        // The group forgets a template as soon as the update of its last member begins.
+        let is_recent = |revision: &Revision| group.rollout.stable.is_none_or(|stable| *revision >= stable);
+        let recent = group.revisions.iter().filter(|(revision, _)| is_recent(revision));
+        let recent = recent.map(|(_, accepted)| &accepted.spec.template.flavor);
+        let flavors = Vec::from_iter(group.templates.values().map(|it| &it.template.flavor).chain(recent));
+        for flavor in flavors {
+            if !self.steps_of(flavor).await.is_ok_and(|steps| steps.digest == digest) {
                 return true;
             }
         }
@@ -120,7 +130,9 @@ impl Plugins {
         loop {
             let changed = self.agents.changed.notified();
             let why = match self.agents.get(&member) {
-                Some(report) if report.failed == steps.digest => {
+                Some(report)
+                    if report.failed == steps.digest && report.attempt == attempt_of(group, &member) =>
+                {
                     self.agents.set_failed_update(&member, true);
                     return Err(Error::new(Class::Conflict, report.failure));
                 }

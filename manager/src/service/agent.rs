@@ -13,6 +13,7 @@ use super::answers::no_group;
 use super::{Answered, Service, principal};
 use crate::agents::reports::AgentReport;
 use crate::agents::subject::AgentSubject;
+use crate::plugins::agent_steps::attempt_of;
 use crate::world::World;
 
 /// This is shorter than a client's deadline, and than the idle timeout of an anonymous connection.
@@ -33,6 +34,7 @@ impl Agents for Service {
             applied: start(&report.applied, MAX_DIGEST_CHARS),
             failed: start(&report.failed, MAX_DIGEST_CHARS),
             failure: start(&self.world.redacted(&report.failure), MAX_FAILURE_CHARS),
+            attempt: report.attempt,
         };
         self.world.agents.insert(&member, stored);
         let mut role = self.role.clone();
@@ -63,6 +65,10 @@ fn refusal() -> Error {
         .remedy("if the machine belongs to a cluster, run `infrakit cluster upgrade FILE`")
 }
 
+fn no_steps(error: spi::Error) -> Error {
+    Error::new(Code::PluginUnavailable, "cannot compute the machine's steps").cause(error.message)
+}
+
 fn without_steps(published: &Published, member: &InstanceRef) -> pb::AgentAssignment {
     let credential = AgentSubject::of(member).credential(&published.state);
     pb::AgentAssignment {
@@ -75,17 +81,30 @@ fn without_steps(published: &Published, member: &InstanceRef) -> pb::AgentAssign
     }
 }
 
-/// An agent removes only what it has applied itself. So an agent that is installed during an update first gets the old steps.
-fn flavor_for<'a>(group: &'a GroupState, member: &InstanceRef, is_new_agent: bool) -> Option<&'a Part> {
-    let is_behind = is_new_agent && group.care.mark(member).is_updating();
+/// The flavor whose steps the agent gets, or `None` if its machine should stay as it is.
+fn flavor_for<'a>(
+    group: &'a GroupState,
+    member: &InstanceRef,
+    report: &pb::AgentReport,
+    lineage: u32,
+) -> Option<&'a Part> {
+    let template = group.occupied(member)?.template;
+    // After a restore, the member has the backup's template, which may be older than the machine's steps and have removed keys.
+    if report.lineage < lineage && template != group.target && !report.applied.is_empty() {
+        return None;
+    }
+    // An agent removes only what it has applied itself. So an agent that is installed during an update first gets the old steps.
+    let is_behind = report.applied.is_empty() && group.care.mark(member).is_updating();
     let stable = group.rollout.stable_template.and_then(|revision| group.templates.get(&revision));
-    let record = stable.filter(|_| is_behind).or(group.templates.get(&group.occupied(member)?.template))?;
-    Some(&record.template.flavor)
+    Some(&stable.filter(|_| is_behind).or(group.templates.get(&template))?.template.flavor)
 }
 
 /// Whether a change of the state leaves the member's assignment as it is. It runs for every agent at every change, so it must be cheap.
 fn is_unaffected(old: &State, new: &State, group: &GroupId, member: &InstanceRef) -> bool {
-    let template = |state: &State| Some(state.group(group)?.occupied(member)?.template);
+    let template = |state: &State| {
+        let group = state.group(group)?;
+        Some((group.occupied(member)?.template, group.target, attempt_of(group, member)))
+    };
     let rotation = |state: &State| state.authorities.as_ref().map(|it| it.changed);
     template(old) == template(new)
         && rotation(old) == rotation(new)
@@ -108,16 +127,20 @@ impl Service {
             // A new leader may not have applied what its predecessor has assigned.
             let is_current =
                 (published.state.lineages.now, published.index.0) >= (report.lineage, report.index);
-            if is_current && let Some(flavor) = flavor_for(group, member, report.applied.is_empty()) {
-                let steps = self.world.steps_of(flavor).await.map_err(|error| {
-                    Error::new(Code::PluginUnavailable, "cannot compute the machine's steps")
-                        .cause(error.message)
-                })?;
+            if is_current {
+                let steps = match flavor_for(group, member, report, published.state.lineages.now) {
+                    Some(flavor) => Some(self.world.steps_of(flavor).await.map_err(no_steps)?),
+                    None => None,
+                };
                 let mut assignment = without_steps(&published, member);
-                let parts = serde_json::json!([assignment.tokens, assignment.managers, steps.digest]);
+                assignment.attempt = attempt_of(group, member);
+                let digest = steps.as_ref().map(|steps| &steps.digest);
+                let parts =
+                    serde_json::json!([assignment.tokens, assignment.managers, assignment.attempt, digest]);
                 assignment.version = api::token_id(parts.to_string().as_bytes()).as_str().to_owned();
                 if assignment.version != report.version {
-                    assignment.steps = serde_json::json!(steps.list).to_string();
+                    assignment.steps =
+                        steps.map(|steps| serde_json::json!(steps.list).to_string()).unwrap_or_default();
                     return Ok(assignment);
                 }
             }

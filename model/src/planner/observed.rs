@@ -89,8 +89,8 @@ pub struct Observed {
     pub impaired: BTreeMap<InstanceRef, String>,
     /// Whether members of the first template get the second one while they run, as their flavor has said.
     pub in_place: BTreeMap<(Revision, Revision), bool>,
-    /// The members whose agent has failed to apply the steps of this template, and has rolled them back.
-    pub failed_updates: BTreeMap<InstanceRef, Revision>,
+    /// When the latest update of a member failed, if its agent could not apply a step and has rolled it back.
+    pub failed_updates: BTreeMap<InstanceRef, Timestamp>,
     /// Where the flavor could not be asked that: when it is asked again.
     pub not_compared: BTreeMap<(Revision, Revision), Backoff>,
     /// When the flavor was last called to bring a member to its template.

@@ -117,12 +117,10 @@ async fn a_reload_runs_only_after_a_change_and_until_it_has_succeeded() {
 }
 
 #[tokio::test]
-async fn the_assignment_of_a_former_leader_is_refused_also_after_a_restart() {
+async fn the_generation_survives_a_restart() {
     let host = Host::new();
     let mut machine = Machine::open(host.0.path()).unwrap();
-    machine.enter_generation((2, 10)).unwrap();
+    machine.set_generation((2, 10));
     machine.apply(&[]).await.unwrap();
-    for (generation, is_accepted) in [((2, 9), false), ((1, 99), false), ((2, 10), true), ((3, 1), true)] {
-        assert_eq!(Machine::open(host.0.path()).unwrap().enter_generation(generation).is_ok(), is_accepted);
-    }
+    assert_eq!(Machine::open(host.0.path()).unwrap().generation(), (2, 10));
 }

@@ -82,8 +82,9 @@ async fn a_failed_step_is_rolled_back_and_stops_the_rollout_without_replacing_th
     shows(&scene.cluster, "events", "it is not a regular file").await;
     assert_eq!(scene.read("motd").as_deref(), Some("one"));
 
-    scene.declare(&[("motd", "three")]).await;
-    scene.gets("motd", "three").await;
+    std::fs::remove_dir(scene.root.path().join("directory")).unwrap();
+    scene.cluster.expect(0, "rollout resume web");
+    scene.gets("motd", "two").await;
     scene.cluster.settles("web", 1).await;
     assert_eq!(scene.members().await, members);
 }

@@ -217,7 +217,9 @@ fn match_file(file: &mut ClusterFile, state: &State, assets: &[Asset]) -> Result
             .insert(group.spec.id.to_string(), ExistingGroup { instance_properties, is_proven: true });
     }
     if !file.has_keys(file.cluster.resolved.get(SSH_KEY))? {
-        console::warn("Access.SSHKey differs from the cluster's key, so surviving workers will be replaced");
+        console::warn(
+            "Access.SSHKey differs from the cluster's key, so surviving workers will get the new key",
+        );
         file.cluster.resolved.remove(SSH_KEY);
     }
     if let Orchestrator::Kubernetes { version, .. } = &file.cluster.orchestrator {

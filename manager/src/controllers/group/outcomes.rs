@@ -187,8 +187,8 @@ impl<W: World> Reconciler<W> {
         self.tending.remove(&instance);
         if what == Upkeep::Update {
             self.observed.failed_updates.remove(&instance);
-            if ended.is_err() && self.shared.world.has_failed_steps(&instance) {
-                self.observed.failed_updates.insert(instance.clone(), template);
+            if ended.is_err() && template == group.target && self.shared.world.has_failed_steps(&instance) {
+                self.observed.failed_updates.insert(instance.clone(), now);
             }
         }
         match &ended {

@@ -101,7 +101,7 @@ impl Requirement {
             Self::RemoveBackupStorage => {
                 "without Backups.To, no backup survives the loss of the control plane"
             }
-            Self::SshKeyChecked => "a wrong Access.SSHKey would lock you out of every new machine",
+            Self::SshKeyChecked => "a wrong Access.SSHKey would lock you out of every machine",
             Self::HostsDistributed => "the managers' plugins need the new Provider.Hosts",
             Self::BackupStorageChecked => "the new Backups.To has to be checked",
             Self::AccessKeyStored => "the bucket in Backups.To needs an access key, and none is stored",

@@ -79,7 +79,8 @@ impl<'a> Planner<'a> {
         };
         let (from, timeout) = match member.health {
             Verdict::Ready if updated.is_some_and(|it| !it.done) => {
-                let has_failed = self.observed.failed_updates.get(member.instance) == Some(&member.template);
+                let has_failed =
+                    self.observed.failed_updates.get(member.instance).is_some_and(|at| *at > began);
                 (began, if has_failed { Millis(0) } else { deadline })
             }
             Verdict::Ready => return,

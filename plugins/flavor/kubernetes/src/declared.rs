@@ -48,7 +48,7 @@ impl Declared {
         Self { labels: properties.labels.clone(), taints }
     }
 
-    /// What a group without `Labels` and `Taints` declares. Its Nodes need no annotation.
+    /// What a group without `Labels` and `Taints` declares.
     fn by_default(role: Role) -> Self {
         let taint = Taint {
             key: CONTROL_PLANE_LABEL.to_owned(),
@@ -91,9 +91,10 @@ impl Declared {
 
 impl Cluster<'_> {
     /// A kubelet cannot annotate its Node when it registers, and a health check may change nothing. So the next review does it.
+    /// Even an empty set is recorded, because a later health check may already have the properties of an update.
     pub(crate) fn note_declared(&self, node: &Node) {
-        let declared = Declared::by(&self.properties, self.role);
-        if declared != Declared::by_default(self.role) && !node.annotations().contains_key(ANNOTATION) {
+        if !node.annotations().contains_key(ANNOTATION) {
+            let declared = Declared::by(&self.properties, self.role);
             let mut all = self.shared.unrecorded.lock();
             all.entry(self.properties.cluster.clone())
                 .or_default()

@@ -264,7 +264,7 @@ reset_host() {
     parts=$(installed_parts)
     # The agent has the earlier state of every file and sysctl that it has changed.
     if [[ -e /var/lib/infrakit-boot/step-agent-record && -x /var/lib/infrakit-boot/infrakit ]]; then
-        /var/lib/infrakit-boot/infrakit agent undo
+        /var/lib/infrakit-boot/infrakit agent undo || echo "some files or sysctls keep the values that the agent has set"
         rm /var/lib/infrakit-boot/step-agent-record
     fi
     [ ! -e "$member/reset" ] || { sh -e "$member/reset"; rm "$member/reset"; }

@@ -64,9 +64,11 @@ manager_labels() {
     for it in $(docker node ls -q -f role=manager); do
         address=$1
         [ "$it" = "$own" ] || address=$(docker node inspect --format '{{.Status.Addr}}' "$it")
+        # The flavor gives a new node the labels that its pool declares now.
+        declared=$(docker node inspect --format '{{index .Spec.Labels "infrakit_link_declared"}}' "$it")
         # shellcheck disable=SC2016 # A template of Docker.
         docker node inspect --format '{{range $key, $value := .Spec.Labels}}{{$key}}={{$value}}{{println}}{{end}}' "$it" |
-            awk -v address="$address" '/=/ && !/^infrakit_link/ { print address, $0 }'
+            awk -F= -v address="$address" -v declared=" $declared " '/=/ && !/^infrakit_link/ && !index(declared, " " $1 " ") { print address, $0 }'
     done
 }
 
