@@ -2,6 +2,7 @@
 
 mod edits;
 mod enrollment;
+mod files;
 mod machine;
 
 use std::convert::Infallible;

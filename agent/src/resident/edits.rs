@@ -8,27 +8,31 @@ use spi::ssh_keys::AuthorizedKey;
 
 /// `authorized_keys` with the `wanted` lines. `owned` has every line that a step has ever had. A key is recognized whatever its options
 /// and its comment are.
-pub(super) fn authorized_keys(current: &str, owned: &BTreeSet<String>, wanted: &[String]) -> String {
-    let owned = Vec::from_iter(owned.iter().filter_map(|line| AuthorizedKey::parse(line).ok()));
-    let is_owned =
-        |line: &str| AuthorizedKey::parse(line).is_ok_and(|found| owned.iter().any(|it| it.key == found.key));
-    let others = current.lines().filter(|line| !is_owned(line));
-    wanted.iter().map(String::as_str).chain(others).flat_map(|line| [line, "\n"]).collect()
+pub(super) fn authorized_keys(current: &[u8], owned: &BTreeSet<String>, wanted: &[String]) -> Vec<u8> {
+    let key_in = |line: &[u8]| AuthorizedKey::parse(&String::from_utf8_lossy(line)).ok().map(|it| it.key);
+    let owned = Vec::from_iter(owned.iter().filter_map(|line| key_in(line.as_bytes())));
+    let mut edited = Vec::from_iter(wanted.iter().flat_map(|line| format!("{line}\n").into_bytes()));
+    for line in current.split_inclusive(|byte| *byte == b'\n') {
+        if !key_in(line.trim_ascii()).is_some_and(|key| owned.contains(&key)) {
+            edited.extend(line);
+        }
+    }
+    edited
 }
 
 pub(super) fn entry_name(entry: &str) -> &str {
     entry.split_once('=').map_or(entry, |(name, _)| name)
 }
 
-/// The JSON object with the `wanted` entries in its lists, or `None` if it has them. `owned` has the names of the entries that are
+/// The JSON object with the `wanted` entries in its lists, unchanged if it has them. `owned` has the names of the entries that are
 /// wanted, or were wanted before.
 pub(super) fn json_lists(
-    current: &str,
+    current: &[u8],
     owned: &BTreeMap<String, BTreeSet<String>>,
     wanted: &BTreeMap<String, Vec<String>>,
-) -> io::Result<Option<String>> {
+) -> io::Result<Vec<u8>> {
     let mut object: Map<String, Value> =
-        if current.trim().is_empty() { Map::new() } else { serde_json::from_str(current)? };
+        if current.trim_ascii().is_empty() { Map::new() } else { serde_json::from_slice(current)? };
     let mut has_changed = false;
     for (key, names) in owned {
         let list: Option<Vec<String>> = serde_json::from_value(object.get(key).cloned().unwrap_or_default())?;
@@ -42,7 +46,7 @@ pub(super) fn json_lists(
             has_changed = true;
         }
     }
-    Ok(has_changed.then(|| format!("{:#}\n", Value::Object(object))))
+    Ok(if has_changed { format!("{:#}\n", Value::Object(object)).into_bytes() } else { current.to_vec() })
 }
 
 #[cfg(test)]
@@ -54,11 +58,12 @@ mod tests {
     #[test]
     fn a_removed_key_goes_in_any_spelling_and_an_undeclared_key_stays() {
         let [old, new, other] = [1, 2, 3].map(|byte| PublicKey::ed25519([byte; 32]).to_string());
-        let current = format!("# by hand\n{other} ada\nno-pty {old} laptop\r\n{old}");
+        let kept = [format!("# by hand\n{other} J").as_bytes(), b"\xfcrgen\n"].concat();
+        let current = [&kept, format!("no-pty {old} laptop\r\n{old} ").as_bytes(), b"\xfc"].concat();
         let owned = BTreeSet::from([old, new.clone()]);
         let wanted = [new];
         let edited = authorized_keys(&current, &owned, &wanted);
-        assert_eq!(edited, format!("{}\n# by hand\n{other} ada\n", wanted[0]));
+        assert_eq!(edited, [wanted[0].as_bytes(), b"\n", &kept].concat());
         assert_eq!(authorized_keys(&edited, &owned, &wanted), edited);
     }
 }

@@ -3,9 +3,8 @@
 //! What is needed to undo a change is on disk before the change is made, so the agent can be killed at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use spi::steps::{Content, Step, digest};
 use tokio::process::Command;
 
 use super::edits;
+use super::files::{Entry, read, replace};
 use crate::console;
 use crate::error::{Error, cannot_use};
 
@@ -48,7 +48,7 @@ struct Claim {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 enum Undo {
     /// The earlier file, if there was one.
-    File(Option<TextFile>),
+    File(Option<Entry>),
     /// Every line that the step has had. A removed key stays here, because some providers run the user data again at each boot.
     Keys(BTreeSet<String>),
     /// The names of the step's entries in each list.
@@ -56,40 +56,10 @@ enum Undo {
     Parameter(String),
 }
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct TextFile {
-    text: String,
-    mode: u32,
-}
-
 enum Change {
-    Replace(TextFile),
+    Replace(Entry),
     Remove,
     SetParameter(String),
-}
-
-fn read(path: &Path) -> io::Result<Option<TextFile>> {
-    match fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-        Ok(metadata) if !metadata.is_file() => Err(io::Error::other("it is not a regular file")),
-        Ok(metadata) => {
-            Ok(Some(TextFile { text: fs::read_to_string(path)?, mode: metadata.mode() & 0o7777 }))
-        }
-    }
-}
-
-/// Keeps the file's owner, and a symbolic link to the file.
-fn replace(path: &Path, new: &TextFile) -> io::Result<()> {
-    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let pending = spi::AtomicFile::create(&path, 0o600)?;
-    if let Ok(old) = fs::metadata(&path) {
-        fchown(pending.file(), Some(old.uid()), Some(old.gid()))?;
-    }
-    pending.file().write_all(new.text.as_bytes())?;
-    pending.file().set_permissions(Permissions::from_mode(new.mode))?;
-    pending.commit()
 }
 
 /// The error has the last line that the script has printed.
@@ -139,33 +109,42 @@ impl Undo {
         })
     }
 
+    /// The file to change. A step that has the whole file replaces a symbolic link, whose target may belong to another program.
+    fn target(&self, path: &str) -> PathBuf {
+        match self {
+            Self::File(_) => path.into(),
+            _ => fs::canonicalize(path).unwrap_or_else(|_| path.into()),
+        }
+    }
+
     /// What gives the file the `wanted` content. Without content, what undoes the step.
     fn change(&self, path: &Path, wanted: Option<&Content>) -> io::Result<Option<Change>> {
         let current = read(path)?;
-        let current_text = current.as_ref().map_or("", |file| file.text.as_str());
-        let edited = |text: String| match &current {
-            Some(file) => Some(TextFile { text, mode: file.mode }),
-            None => (!text.is_empty()).then_some(TextFile { text, mode: DEFAULT_MODE }),
+        let (bytes, mode) = match &current {
+            Some(Entry::File { bytes, mode }) => (bytes.as_slice(), *mode),
+            Some(Entry::Link(_)) | None => (&[][..], DEFAULT_MODE),
+        };
+        let edited = |new: Vec<u8>| {
+            if new == bytes { current.clone() } else { Some(Entry::File { bytes: new, mode }) }
         };
         let new = match (self, wanted) {
             (Self::Parameter(_), None) if current.is_none() => return Ok(None),
             (_, Some(Content::KernelParameter(value))) | (Self::Parameter(value), _) => {
-                let is_set = current_text.split_whitespace().eq(value.split_whitespace());
+                let is_set = String::from_utf8_lossy(bytes).split_whitespace().eq(value.split_whitespace());
                 return Ok((!is_set).then(|| Change::SetParameter(value.clone())));
             }
             (Self::File(_), Some(Content::Text { text, mode })) => {
-                Some(TextFile { text: text.clone(), mode: *mode })
+                Some(Entry::File { bytes: text.clone().into_bytes(), mode: *mode })
             }
             (Self::File(earlier), _) => earlier.clone(),
             (Self::Keys(owned), Some(Content::AuthorizedKeys(lines))) => {
-                edited(edits::authorized_keys(current_text, owned, lines))
+                edited(edits::authorized_keys(bytes, owned, lines))
             }
-            (Self::Keys(owned), _) => edited(edits::authorized_keys(current_text, owned, &[])),
-            (Self::Entries(owned), wanted) => {
-                let lists =
-                    if let Some(Content::JsonLists(lists)) = wanted { lists } else { &BTreeMap::new() };
-                edits::json_lists(current_text, owned, lists)?.map_or_else(|| current.clone(), edited)
+            (Self::Keys(owned), _) => edited(edits::authorized_keys(bytes, owned, &[])),
+            (Self::Entries(owned), Some(Content::JsonLists(lists))) => {
+                edited(edits::json_lists(bytes, owned, lists)?)
             }
+            (Self::Entries(owned), _) => edited(edits::json_lists(bytes, owned, &BTreeMap::new())?),
         };
         Ok((new != current).then(|| new.map_or(Change::Remove, Change::Replace)))
     }
@@ -181,9 +160,11 @@ pub(super) struct Machine {
 impl Machine {
     pub(super) fn open(state_dir: &Path) -> Result<Self, Error> {
         let path = state_dir.join(RECORD);
-        let record: Record = match read(&path).map_err(cannot_use(&path))? {
-            Some(file) => serde_json::from_str(&file.text).map_err(Error::DamagedAgentData)?,
-            None => Record::default(),
+        let record: Record = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
+            bytes => {
+                serde_json::from_slice(&bytes.map_err(cannot_use(&path))?).map_err(Error::DamagedAgentData)?
+            }
         };
         Ok(Self { path, saved: record.clone(), record })
     }
@@ -202,25 +183,32 @@ impl Machine {
         self.record.generation = generation;
     }
 
-    /// If a step fails, the machine returns to the steps that it had.
+    /// If a new or changed step fails, the machine returns to the steps that it had. A step that it had before may have broken since,
+    /// as with the sysctl of an interface that is gone. That is an error too, but it must not keep a removed key in place.
     pub(super) async fn apply(&mut self, steps: &[Step]) -> Result<(), Error> {
-        if let Err(error) = self.converge(steps).await {
-            if let Some(previous) = self.record.applied.clone().filter(|previous| previous != steps)
-                && let Err(error) = self.converge(&previous).await
-            {
-                console::warn(&format!("cannot roll back completely: {error}: {}", error.cause_text()));
+        let previous = self.record.applied.clone();
+        let mut failures = self.converge(steps).await;
+        let is_old = |path: &str| {
+            steps.iter().any(|step| step.path == path && previous.iter().flatten().any(|it| it == step))
+        };
+        if let Some(at) = failures.iter().position(|(path, _)| !is_old(path)) {
+            if let Some(previous) = &previous {
+                for (_, error) in self.converge(previous).await {
+                    console::warn(&format!("cannot roll back completely: {error}: {}", error.cause_text()));
+                }
             }
-            return Err(error);
+            return Err(failures.swap_remove(at).1);
         }
         self.record.applied = Some(steps.to_vec());
-        self.save().map_err(cannot_use(&self.path))
+        self.save().map_err(cannot_use(&self.path))?;
+        failures.pop().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     /// Reloads nothing, because the machine's programs are about to be removed.
     pub(super) async fn remove_all(&mut self) -> Result<(), Error> {
         self.record.claims.values_mut().for_each(|claim| claim.reload.clear());
         self.record.applied = None;
-        self.converge(&[]).await
+        self.converge(&[]).await.pop().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     fn save(&mut self) -> io::Result<()> {
@@ -231,28 +219,35 @@ impl Machine {
         Ok(())
     }
 
-    /// Continues after a failure, so that one broken step does not keep the others from being corrected. Returns the first failure.
-    async fn converge(&mut self, steps: &[Step]) -> Result<(), Error> {
-        let failed = |name: &str, source| Error::CannotApply { step: name.to_owned(), source };
-        let mut result = Ok(());
+    /// Continues after a failure, so that one broken step does not keep the others from being corrected. Returns the failures with
+    /// their paths.
+    async fn converge(&mut self, steps: &[Step]) -> Vec<(String, Error)> {
+        let mut failures = Vec::new();
         for (path, claim) in self.record.claims.clone() {
-            if steps.iter().all(|step| step.path != path) {
-                let removed = self.remove(&path, claim.clone()).await;
-                result = result.and(removed.map_err(|source| failed(&claim.name, source)));
+            if steps.iter().all(|step| step.path != path)
+                && let Err(source) = self.remove(&path, claim.clone()).await
+            {
+                failures.push((path, Error::CannotApply { step: claim.name, source }));
             }
         }
-        for step in steps {
-            let added = self.add(step).await;
-            result = result.and(added.map_err(|source| failed(&step.name, source)));
+        // Setting one kernel parameter can change others, so every earlier value is read first.
+        let claims = Vec::from_iter(steps.iter().map(|step| self.claim_for(step)));
+        for (step, claim) in steps.iter().zip(claims) {
+            if let Err(source) = async { self.add(step, claim?).await }.await {
+                failures.push((step.path.clone(), Error::CannotApply { step: step.name.clone(), source }));
+            }
         }
-        result
+        failures
     }
 
-    async fn add(&mut self, step: &Step) -> io::Result<()> {
+    fn claim_for(&self, step: &Step) -> io::Result<Claim> {
         let before = self.record.claims.get(&step.path).cloned();
         let needs_reload = before.as_ref().is_some_and(|claim| claim.needs_reload);
         let undo = Undo::for_content(&step.content, Path::new(&step.path), before.map(|claim| claim.undo))?;
-        let mut claim = Claim { name: step.name.clone(), undo, reload: step.reload.clone(), needs_reload };
+        Ok(Claim { name: step.name.clone(), undo, reload: step.reload.clone(), needs_reload })
+    }
+
+    async fn add(&mut self, step: &Step, mut claim: Claim) -> io::Result<()> {
         self.write(&step.path, &mut claim, Some(&step.content))?;
         if claim.needs_reload {
             run_script(&step.reload).await?;
@@ -277,7 +272,7 @@ impl Machine {
 
     /// Stores the claim, and then changes the file if that is necessary.
     fn write(&mut self, path: &str, claim: &mut Claim, wanted: Option<&Content>) -> io::Result<()> {
-        let file = Path::new(path);
+        let file = &claim.undo.target(path);
         let Some(change) = claim.undo.change(file, wanted)? else { return Ok(()) };
         claim.needs_reload = true;
         self.record.claims.insert(path.to_owned(), claim.clone());

@@ -13,6 +13,7 @@ SYSCTL, SYSCTL_FILE = "net.core.somaxconn", "/proc/sys/net/core/somaxconn"
 FILE = "/etc/in-place/greeting"
 MIRROR = "http://mirror.invalid"
 KEYS = "/home/infrakit-admin/.ssh/authorized_keys"
+ENGINE_SETTINGS = "'{{range .Labels}}{{.}} {{end}}{{range .RegistryConfig.Mirrors}}{{.}} {{end}}'"
 
 
 def containers(cluster):
@@ -29,7 +30,7 @@ def settings(cluster, server):
         labels, found["taints"] = described["metadata"]["labels"], sorted(it["key"] for it in described["spec"].get("taints", []))
     else:
         labels = json.loads(cluster.client("node", "inspect", node))[0]["Spec"]["Labels"]
-        found["engine"] = on(server, "docker info --format '{{.Labels}} {{.RegistryConfig.Mirrors}}'")
+        found["engine"] = sorted(on(server, f"docker info --format {ENGINE_SETTINGS}").split())
     return found | {"labels": {key: value for key, value in labels.items() if not key.startswith("infrakit")}}
 
 
@@ -65,7 +66,7 @@ def check_settings(cluster, server, value):
     if cluster.is_kubernetes:
         check(("team" in found["taints"]) == (server in cluster.servers(POOL)), found)
     else:
-        check("team=shop" in found["engine"] and MIRROR in found["engine"], found)
+        check("team=shop" in found["engine"] and f"{MIRROR}/" in found["engine"], found)
 
 
 def check_failed_step(cluster, spec):

@@ -7,6 +7,7 @@ pub mod host_firewall;
 pub(crate) mod identity;
 pub mod lint;
 pub(crate) mod local_manifests;
+mod node_settings;
 pub mod offers;
 pub mod origin;
 mod pending;

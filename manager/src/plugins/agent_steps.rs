@@ -130,13 +130,13 @@ impl Plugins {
         loop {
             let changed = self.agents.changed.notified();
             let why = match self.agents.get(&member) {
+                Some(report) if report.applied == steps.digest => return Ok(()),
                 Some(report)
                     if report.failed == steps.digest && report.attempt == attempt_of(group, &member) =>
                 {
                     self.agents.set_failed_update(&member, true);
                     return Err(Error::new(Class::Conflict, report.failure));
                 }
-                Some(report) if report.applied == steps.digest => return Ok(()),
                 Some(_) => "its agent has not applied the change yet".to_owned(),
                 None => format!("its agent does not contact the managers; {SILENT_AGENT_REMEDY}"),
             };

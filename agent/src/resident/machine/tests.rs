@@ -17,6 +17,7 @@ impl Host {
             fs::write(host.path(name), text).unwrap();
         }
         fs::write(host.path("daemon.json"), r#"{"debug": true, "labels": ["link=1"]}"#).unwrap();
+        std::os::unix::fs::symlink("motd", host.path("link")).unwrap();
         host
     }
 
@@ -37,12 +38,17 @@ impl Host {
         Machine::open(self.0.path()).unwrap().apply(steps).await
     }
 
-    fn files(&self) -> Vec<Option<(String, u32)>> {
-        let file = |name: &str| {
-            let TextFile { text, mode } = read(Path::new(&self.path(name))).unwrap()?;
-            Some((serde_json::from_str::<Value>(&text).map_or(text, |value| value.to_string()), mode))
+    /// JSON is compared without its white space.
+    fn files(&self) -> Vec<Option<Entry>> {
+        let file = |name: &str| match read(Path::new(&self.path(name))).unwrap()? {
+            Entry::File { bytes, mode } => {
+                let compact =
+                    serde_json::from_slice::<Value>(&bytes).map(|value| value.to_string().into_bytes());
+                Some(Entry::File { bytes: compact.unwrap_or(bytes), mode })
+            }
+            link @ Entry::Link(_) => Some(link),
         };
-        ["motd", "new/file", "swappiness", "keys", "daemon.json"].map(file).into()
+        ["motd", "link", "new/file", "swappiness", "keys", "daemon.json"].map(file).into()
     }
 
     fn random_steps(&self, seed: u64) -> Vec<Step> {
@@ -52,6 +58,7 @@ impl Host {
         let labels = Vec::from_iter((0..number()).map(|name| format!("l{name}={}", number())));
         let mut steps = vec![
             self.text("motd", &number().to_string()),
+            self.text("link", &number().to_string()),
             self.text("new/file", &number().to_string()),
             self.step("swappiness", Content::KernelParameter(number().to_string())),
             self.step("keys", Content::AuthorizedKeys(keys)),
@@ -123,4 +130,28 @@ async fn the_generation_survives_a_restart() {
     machine.set_generation((2, 10));
     machine.apply(&[]).await.unwrap();
     assert_eq!(Machine::open(host.0.path()).unwrap().generation(), (2, 10));
+}
+
+#[tokio::test]
+async fn a_step_that_has_broken_since_does_not_roll_back_a_change() {
+    let host = Host::new();
+    let parameter = host.step("swappiness", Content::KernelParameter("1".to_owned()));
+    host.apply(std::slice::from_ref(&parameter)).await.unwrap();
+    fs::remove_file(host.path("swappiness")).unwrap();
+    fs::create_dir(host.path("swappiness")).unwrap();
+    let steps = [parameter, host.text("motd", "new")];
+    host.apply(&steps).await.unwrap_err();
+    assert_eq!(fs::read_to_string(host.path("motd")).unwrap(), "new");
+    assert_eq!(Machine::open(host.0.path()).unwrap().applied(), digest(&steps));
+}
+
+#[tokio::test]
+async fn parameters_that_change_each_other_get_their_earlier_values_back() {
+    let host = Host::new();
+    fs::write(host.path("coupled"), "0").unwrap();
+    let mut first = host.step("swappiness", Content::KernelParameter("1".to_owned()));
+    first.check = format!("echo 1 >{}", host.path("coupled"));
+    host.apply(&[first, host.step("coupled", Content::KernelParameter("1".to_owned()))]).await.unwrap();
+    host.apply(&[]).await.unwrap();
+    assert_eq!(fs::read_to_string(host.path("coupled")).unwrap(), "0");
 }

@@ -107,6 +107,7 @@ impl Declared {
             let mut file = ClusterFile::new(&self.cluster_path, spec)?;
             file.check_policies()?;
             file.check_available_keys()?;
+            file.check_node_settings()?;
             // The output of `cluster render` has the manifests in its groups.
             if file.cluster.groups.is_empty() {
                 file.read_manifests()?;

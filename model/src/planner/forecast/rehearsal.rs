@@ -118,7 +118,13 @@ impl<'a> Rehearsal<'a> {
         }
         if let Some(group) = self.state.group(self.id).cloned() {
             for (slot, instance) in group.outdated() {
-                self.replace(&group, slot, instance, false);
+                let change = group.occupied(instance).map(|it| (it.template, group.target));
+                if change.is_some_and(|it| self.provider.observed.in_place.get(&it) == Some(&true)) {
+                    let known = self.provider.named(instance);
+                    self.timeline.add(Verb::Update, Some(slot), known, Why::Outdated, false);
+                } else {
+                    self.replace(&group, slot, instance, false);
+                }
             }
         }
         let Timeline { steps, promoted_after, waited, .. } = self.timeline;

@@ -5,6 +5,7 @@ use super::waiting::Wait;
 use crate::ids::Revision;
 use crate::limits::{HEALTH_EVERY, LONGEST_CALL};
 use crate::planner::observed::Backoff;
+use crate::time::Timestamp;
 
 impl<'a> Planner<'a> {
     /// Whether members of this template are updated to the target while they run; none until their flavor has answered. That is possible
@@ -65,7 +66,10 @@ impl<'a> Planner<'a> {
         };
         // It is called again and again: the latest call counts.
         let called = self.observed.update_called.get(member.instance).copied().unwrap_or_default();
-        let until = begun.since.max(called).max(self.observed.leading_since) + LONGEST_CALL;
+        // A call that the agent's failure has ended did not reach the flavor.
+        let has_ended = self.observed.failed_updates.get(member.instance).is_some_and(|at| *at >= called);
+        let latest = if has_ended { Timestamp::default() } else { begun.since.max(called) };
+        let until = latest.max(self.observed.leading_since) + LONGEST_CALL;
         let is_possible = self.now < until;
         if is_possible {
             self.wake(until);

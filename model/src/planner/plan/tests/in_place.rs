@@ -253,3 +253,35 @@ fn other_fallback_types_replace_no_member_but_another_first_type_does() {
         assert_eq!((story.made, story.group().roster.with_template(story.group().target).count()), (made, 3));
     }
 }
+
+/// A group of one whose update has begun, and does not succeed.
+fn with_unfinished_update() -> (Story, InstanceRef) {
+    let mut story = Story::new(probed("v1", 0, 1)).settles();
+    story.commit(probed("v1", 1, 1));
+    for _ in 0..3 {
+        story.second(&mut seeded(1), 0);
+    }
+    let member = story.group().members().next().unwrap().clone();
+    assert!(story.group().is_updating(&member));
+    (story, member)
+}
+
+#[test]
+fn a_step_that_the_agent_cannot_apply_pauses_the_rollout_before_the_deadline() {
+    let (mut story, member) = with_unfinished_update();
+    story.observed.failed_updates.insert(member.clone(), story.now);
+    story.second(&mut seeded(1), 0);
+    assert!(matches!(story.group().phase, Phase::Paused { .. }), "{:?}", story.group().phase);
+    assert_eq!(Vec::from_iter(story.group().members()), [&member]);
+}
+
+#[test]
+fn an_update_that_has_to_wait_is_not_forecast_as_a_replacement() {
+    use crate::planner::forecast::{Verb, forecast};
+
+    let (mut story, _) = with_unfinished_update();
+    story.commit(probed("v1", 2, 1));
+    story.second(&mut seeded(1), 0);
+    let steps = forecast(&story.state, &web(), &story.observed, LogIndex(story.index), story.now).steps;
+    assert_eq!(Vec::from_iter(steps.iter().map(|step| step.verb)), [Verb::Update]);
+}
