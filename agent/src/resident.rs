@@ -16,10 +16,8 @@ use spi::steps::{Step, digest};
 use crate::console;
 use crate::error::Error;
 use enrollment::Enrollment;
-pub use enrollment::{MANAGERS, install, install_command};
+pub use enrollment::{MANAGERS, STATE_DIR, install, install_command};
 use machine::Machine;
-
-pub const STATE_DIR: &str = "/var/lib/infrakit-boot";
 
 /// How often the agent corrects what has drifted, and tries a failed step again.
 const CONVERGE_INTERVAL: Duration = Duration::from_secs(300);

@@ -81,7 +81,7 @@ pub(crate) struct Plugins {
     boot_logs: boot_log::BootLogs,
     pub(crate) boot_reports: crate::boot::progress::Reports,
     pub(crate) agents: crate::agents::reports::AgentReports,
-    steps: agent_steps::StepCache,
+    steps: crate::agents::step_cache::StepCache,
     redacting: Arc<Semaphore>,
     metrics: Metrics,
 }

@@ -8,6 +8,7 @@ use template::shell_quote;
 use super::machine::run_script;
 use crate::error::{Error, cannot_use};
 
+pub const STATE_DIR: &str = "/var/lib/infrakit-boot";
 /// The managers' addresses, separated by spaces.
 pub const MANAGERS: &str = "managers";
 /// The user data deletes every `step-*` file that an image has from another machine.
@@ -55,7 +56,7 @@ pub fn install_command(credential: &AgentCredential) -> String {
 pub async fn install(state_dir: &Path, credential: &str) -> Result<(), Error> {
     serde_json::from_str::<AgentCredential>(credential).map_err(Error::DamagedAgentData)?;
     write(&state_dir.join(CREDENTIAL), credential, 0o600)?;
-    if state_dir != Path::new(super::STATE_DIR) || !Path::new("/run/systemd/system").is_dir() {
+    if state_dir != Path::new(STATE_DIR) || !Path::new("/run/systemd/system").is_dir() {
         return Ok(());
     }
     write(Path::new(UNIT_PATH), UNIT, 0o644)?;

@@ -109,7 +109,7 @@ mod tests {
     fn a_token_is_valid_for_one_machine_of_one_cluster() {
         let ours = state("ours", Rotation::None);
         let AgentCredential { subject, tokens } = machine("1").credential(&ours);
-        assert_eq!(subject, r#"{"Instance":{"plugin":"hetzner","id":"1"}}"#, "machines store this form");
+        assert_eq!(subject, r#"{"Instance":{"id":"1","plugin":"hetzner"}}"#, "machines store this form");
         assert_eq!(AgentSubject::verify(&ours, &subject, &tokens[0]), Some(machine("1")));
         assert_eq!(AgentSubject::verify(&ours, &subject.replace('1', "2"), &tokens[0]), None);
         assert_eq!(AgentSubject::verify(&state("theirs", Rotation::None), &subject, &tokens[0]), None);

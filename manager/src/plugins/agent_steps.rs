@@ -1,38 +1,21 @@
 //! The steps of a template, and the part that a member's agent has in an update in place.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use model::objects::cluster::{Cluster, is_cluster};
 use model::problem::excerpt;
 use model::state::TemplateRecord;
-use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, PluginName, Revision, State};
-use parking_lot::Mutex;
+use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, Revision, State};
 use spi::boot::{BootService, without_live_settings};
-use spi::steps::Step;
 use spi::{Class, Error, Finding, Flavors, interface};
-use tokio::sync::OnceCell;
 
 use super::{Plugins, no_flavor};
+use crate::agents::step_cache::Steps;
 
-/// An upgraded flavor may have other steps for the same properties.
-const CACHE_LIFETIME: Duration = Duration::from_secs(60);
 /// An update waits this long for the agent before it shows why it waits. It is then repeated.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENT_AGENT_REMEDY: &str = "check `systemctl status infrakit-agent` on the machine; `infrakit cluster upgrade FILE` installs or repairs the agents of a cluster";
-
-#[derive(Default)]
-pub(crate) struct Steps {
-    pub(crate) list: Vec<Step>,
-    pub(crate) digest: String,
-}
-
-type CachedSteps = (Instant, Arc<OnceCell<Arc<Steps>>>);
-
-/// By the flavor, and a digest of its properties with and without their secrets. All agents of a group share one call of the flavor.
-#[derive(Default)]
-pub(super) struct StepCache(Mutex<BTreeMap<(PluginName, model::access::TokenId), CachedSteps>>);
 
 /// Whether the members that are created from this flavor get the agent.
 pub(super) fn has_agent(state: &State, group: &GroupId, flavor: &Part) -> bool {
@@ -58,13 +41,7 @@ impl Plugins {
     /// The steps of `BootService` and of the flavor, with the values of their secrets.
     pub(crate) async fn steps_of(&self, flavor: &Part) -> Result<Arc<Steps>, Error> {
         let properties = self.properties(flavor)?;
-        let digest = api::token_id([flavor.properties.as_json(), properties.as_json()].concat().as_bytes());
-        let cell = {
-            let mut cache = self.steps.0.lock();
-            cache.retain(|_, (at, _)| at.elapsed() < CACHE_LIFETIME);
-            let entry = cache.entry((flavor.plugin.clone(), digest));
-            entry.or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
-        };
+        let cell = self.steps.entry(flavor, &properties);
         let fetch = async {
             let mut list = BootService::of(&properties)?.unwrap_or_default().steps(&flavor.properties);
             let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;

@@ -1,4 +1,4 @@
-//! Changes the `Labels` and `Taints` of a running Node. The Node records what was declared for it, so that everything else stays.
+//! The `Labels` and `Taints` of a Node. The Node records what was declared for it, so that a change leaves everything else.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,10 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::cluster::Cluster;
-use crate::machine::{CONTROL_PLANE_LABEL, Machine};
+use crate::machine::CONTROL_PLANE_LABEL;
 use crate::properties::{Properties, Role};
 
-const ANNOTATION: &str = "infrakit.io/declared";
-/// Bounds the duration of a review.
-const MAX_ANNOTATED_PER_REVIEW: usize = 50;
+pub(crate) const ANNOTATION: &str = "infrakit.io/declared";
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Taint {
@@ -34,7 +31,7 @@ impl Taint {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Declared {
-    labels: BTreeMap<String, String>,
+    pub(crate) labels: BTreeMap<String, String>,
     taints: BTreeSet<Taint>,
 }
 
@@ -49,7 +46,7 @@ impl Declared {
     }
 
     /// What a group without `Labels` and `Taints` declares.
-    fn by_default(role: Role) -> Self {
+    pub(crate) fn by_default(role: Role) -> Self {
         let taint = Taint {
             key: CONTROL_PLANE_LABEL.to_owned(),
             value: String::new(),
@@ -58,11 +55,11 @@ impl Declared {
         Self { taints: BTreeSet::from_iter((role == Role::ControlPlane).then_some(taint)), ..Self::default() }
     }
 
-    fn recorded_on(node: &Node) -> Option<Self> {
+    pub(crate) fn recorded_on(node: &Node) -> Option<Self> {
         serde_json::from_str(node.annotations().get(ANNOTATION)?).ok()
     }
 
-    fn annotation(&self) -> Value {
+    pub(crate) fn annotation(&self) -> Value {
         json!({ANNOTATION: json!(self).to_string()})
     }
 
@@ -72,7 +69,7 @@ impl Declared {
     }
 
     /// A taint that was declared before is not added again, because a CNI plugin removes its own when it has started.
-    fn patch(&self, node: &Node, before: &Self) -> Value {
+    pub(crate) fn patch(&self, node: &Node, before: &Self) -> Value {
         let mut labels = Map::from_iter(before.labels.keys().map(|name| (name.clone(), Value::Null)));
         labels.extend(self.labels.iter().map(|(name, value)| (name.clone(), json!(value))));
         let changed = Vec::from_iter(self.taints.symmetric_difference(&before.taints));
@@ -86,55 +83,6 @@ impl Declared {
             "metadata": {"labels": labels, "annotations": self.annotation(), "resourceVersion": node.resource_version()},
             "spec": {"taints": taints},
         })
-    }
-}
-
-impl Cluster<'_> {
-    /// A kubelet cannot annotate its Node when it registers, and a health check may change nothing. So the next review does it.
-    /// Even an empty set is recorded, because a later health check may already have the properties of an update.
-    pub(crate) fn note_declared(&self, node: &Node) {
-        if !node.annotations().contains_key(ANNOTATION) {
-            let declared = Declared::by(&self.properties, self.role);
-            let mut all = self.shared.unrecorded.lock();
-            all.entry(self.properties.cluster.clone())
-                .or_default()
-                .entry(node.name_any())
-                .or_insert(declared);
-        }
-    }
-
-    fn noted(&self) -> BTreeMap<String, Declared> {
-        self.shared.unrecorded.lock().get(&self.properties.cluster).cloned().unwrap_or_default()
-    }
-
-    pub(crate) async fn record_declared(&self) -> Result<(), String> {
-        for (name, declared) in self.noted().into_iter().take(MAX_ANNOTATED_PER_REVIEW) {
-            let api = self.api().await?;
-            if let Some(node) = api.node(&name).await?.filter(|it| !it.annotations().contains_key(ANNOTATION))
-            {
-                let metadata =
-                    json!({"annotations": declared.annotation(), "resourceVersion": node.resource_version()});
-                api.patch_node(&name, json!({"metadata": metadata})).await?;
-            }
-            self.shared.unrecorded.lock().entry(self.properties.cluster.clone()).or_default().remove(&name);
-        }
-        Ok(())
-    }
-
-    /// A machine without a Node is left to its health check.
-    pub(crate) async fn update_declared(&self, machine: &Machine) -> Result<(), String> {
-        // A review may record the note, and drop it, at any time after this.
-        let noted = self.noted().remove(&machine.node);
-        let api = self.api().await?;
-        let Some(node) = api.node(&machine.node).await? else { return Ok(()) };
-        let before =
-            Declared::recorded_on(&node).or(noted).unwrap_or_else(|| Declared::by_default(self.role));
-        let declared = Declared::by(&self.properties, self.role);
-        if declared == before && declared.labels.iter().all(|(name, it)| node.labels().get(name) == Some(it))
-        {
-            return Ok(());
-        }
-        api.patch_node(&machine.node, declared.patch(&node, &before)).await
     }
 }
 

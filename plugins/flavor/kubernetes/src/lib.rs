@@ -35,6 +35,7 @@ mod load_balancers;
 mod machine;
 mod membership;
 mod node_labels;
+mod node_updates;
 mod prepare;
 mod properties;
 mod proxies;
