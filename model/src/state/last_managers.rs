@@ -74,12 +74,12 @@ impl State {
             (None, Some(Slot::Ordinal(_))) => true,
             _ => false,
         };
-        let wanted = without_add_ons(&spec.template);
+        let wanted = fixed_part(&spec.template, self.level);
         let is_outdated = |it: &Occupied| {
             group
                 .templates
                 .get(&it.template)
-                .is_none_or(|it| it.hash != hash && without_add_ons(&it.template) != wanted)
+                .is_none_or(|it| it.hash != hash && fixed_part(&it.template, self.level) != wanted)
         };
         let machines = self.voters().filter_map(|node| self.machine_in(group, node));
         let mut staying = machines.filter(|it| keeps_slot(it)).filter_map(|it| group.occupied(it));
@@ -100,21 +100,38 @@ impl GroupState {
     }
 }
 
-/// The managers apply a flavor's `AddOns`, also inside a `combo`, so those need no new machine.
-fn without_add_ons(template: &Template) -> Template {
-    fn strip(value: &mut Value) {
+/// The flavor properties that usually change in place. If the flavor needs a new machine after all, admission holds the rollout.
+const LIVE_PROPERTIES: [&str; 8] = [
+    "Labels",
+    "Taints",
+    "NodeLabels",
+    "EngineLabels",
+    "registry-mirrors",
+    "AuthorizedKeys",
+    "Sysctls",
+    "Files",
+];
+
+/// The template without the flavor properties that need no new machine, also inside a `combo`. The managers apply `AddOns` themselves.
+fn fixed_part(template: &Template, level: u32) -> Template {
+    fn strip(value: &mut Value, has_agents: bool) {
         match value {
-            Value::Array(items) => items.iter_mut().for_each(strip),
-            Value::Object(fields) => {
-                fields.retain(|key, _| !key.eq_ignore_ascii_case("AddOns"));
-                fields.values_mut().for_each(strip);
-            }
+            Value::Array(items) => items.iter_mut().for_each(|item| strip(item, has_agents)),
+            Value::Object(fields) => fields.retain(|key, value| {
+                let is = |name: &&str| key.eq_ignore_ascii_case(name);
+                // The `Files` of `BootService.Manager` are written only at boot.
+                strip(value, has_agents && !is(&"Manager"));
+                let is_empty = value.as_object().is_some_and(serde_json::Map::is_empty);
+                let is_live =
+                    LIVE_PROPERTIES.iter().any(is) || is_empty && ["Engine", "Config"].iter().any(is);
+                !(is(&"AddOns") || has_agents && is_live)
+            }),
             _ => {}
         }
     }
     let mut template = template.clone();
     if let Ok(mut properties) = serde_json::from_str(template.flavor.properties.as_json()) {
-        strip(&mut properties);
+        strip(&mut properties, level >= 5);
         template.flavor.properties = Opaque::from_json(properties.to_string());
     }
     template

@@ -419,6 +419,8 @@ fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
     };
     for (allocation, change, is_refused) in [
         (&one, with_field("AddOns"), false),
+        (&one, with_field("NodeLabels"), false),
+        (&one, with_field("Sysctls"), false),
         (&one, with_field("Version"), true),
         (&one, declare("v1", &["a"]), false),
         (&one, declare("v2", &["a"]), true),
