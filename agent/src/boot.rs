@@ -6,6 +6,7 @@ pub mod firewall;
 mod link;
 mod log;
 pub mod manager;
+mod mesh;
 mod steps;
 
 use std::path::PathBuf;
@@ -42,7 +43,7 @@ pub async fn run(state_dir: PathBuf, is_seed: bool) -> Result<Outcome, Error> {
         return Ok(Outcome::Finished);
     }
     if is_seed || directory.has(HANDED_OVER) {
-        let failed = steps::run_all(&read_data(&directory)?, &directory, &watch::Sender::default()).await?;
+        let failed = steps::run_all(&read_data(&directory)?, &directory, None).await?;
         if let Some(step) = failed.as_ref().filter(|_| !is_seed) {
             return directory.write(FAILED, step).map(|()| Outcome::AwaitsRetry);
         }
@@ -58,7 +59,7 @@ pub async fn run(state_dir: PathBuf, is_seed: bool) -> Result<Outcome, Error> {
         let (current, watched) = watch::channel(String::new());
         let result = tokio::select! {
             biased;
-            result = steps::run_all(&data, &directory, &current) => result,
+            result = steps::run_all(&data, &directory, Some(&current)) => result,
             never = link.keep_reporting(watched) => match never {},
         };
         match result {

@@ -25,6 +25,8 @@ pub enum Error {
     AgentNotStarted(#[source] io::Error),
     #[error("a former leader has sent an outdated assignment")]
     OutdatedAssignment,
+    #[error("the managers have not sent the settings of the cluster's network")]
+    NoNetwork,
     #[error("the agent cannot apply `{step}`")]
     CannotApply { step: String, source: io::Error },
     #[error(transparent)]
@@ -43,6 +45,13 @@ impl Error {
         match self {
             Self::Backup(error) => error.cause_text(),
             _ => self.source().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn with_cause(&self) -> String {
+        match self.cause_text().as_str() {
+            "" => self.to_string(),
+            cause => format!("{self}: {cause}"),
         }
     }
 

@@ -1,160 +1,173 @@
 //! `infrakit agent`: the service that keeps a running machine at its steps. It only dials out, and changes nothing without managers.
 
+mod components;
 mod edits;
 mod enrollment;
 mod files;
+mod link;
 mod machine;
+mod record;
+mod script;
+mod system;
+mod worker;
 
 use std::convert::Infallible;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use api::{Addresses, Client, JoinToken, proto as pb, tls};
+use api::proto as pb;
+use api::proto::component_update::Stage;
 use spi::boot::AgentCredential;
-use spi::steps::{Step, digest};
+use spi::steps::Step;
+use tokio::sync::watch;
 
 use crate::console;
 use crate::error::Error;
+use components::Components;
+pub(crate) use components::packages_boot_script;
 use enrollment::Enrollment;
+pub(crate) use enrollment::connect_command;
 pub use enrollment::{MANAGERS, STATE_DIR, install, install_command};
+use link::Link;
 use machine::Machine;
+pub(crate) use script::ADDRESS;
+use worker::Worker;
 
 /// How often the agent corrects what has drifted, and tries a failed step again.
 const CONVERGE_INTERVAL: Duration = Duration::from_secs(300);
-const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
-const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Applies a JSON list of steps once, as a boot does.
-pub async fn apply(state_dir: &Path, steps: &str) -> Result<(), Error> {
-    let steps: Vec<Step> = serde_json::from_str(steps).map_err(Error::DamagedAgentData)?;
-    Machine::open(state_dir)?.apply(&steps).await
+fn parse_steps(json: &str) -> Result<Vec<Step>, Error> {
+    serde_json::from_str(json).map_err(Error::DamagedAgentData)
 }
 
-/// Removes everything that steps have added.
+/// Applies a JSON list of steps once, as a boot does. The boot has installed the components.
+pub async fn apply(state_dir: &Path, steps: &str) -> Result<(), Error> {
+    let steps = parse_steps(steps)?;
+    Machine::open(state_dir)?.apply(&steps).await?;
+    Components::open(state_dir)?.observe(&steps)
+}
+
+/// Removes everything that steps have added, except components.
 pub async fn undo(state_dir: &Path) -> Result<(), Error> {
     Machine::open(state_dir)?.remove_all().await
 }
 
+/// Applies the steps of the cluster's network once, so that a booting machine can reach the other nodes.
+pub async fn connect(state_dir: &Path, credential: &str) -> Result<(), Error> {
+    let known = Enrollment::with_credential(state_dir, credential)?;
+    let (mut link, deadline) = (Link::default(), Instant::now() + CONNECT_TIMEOUT);
+    loop {
+        // The managers refuse the credential until the provider has reported the machine.
+        match link.sync(&known, pb::AgentReport::default()).await {
+            Ok(assignment) if assignment.network.is_empty() => link.pause_after(&Error::NoNetwork).await,
+            Ok(assignment) => {
+                return Machine::open_network(state_dir)?.apply(&parse_steps(&assignment.network)?).await;
+            }
+            Err(error) => link.pause_after(&error).await,
+        }
+        if Instant::now() > deadline {
+            return Err(Error::NoNetwork);
+        }
+    }
+}
+
+/// An update may take half an hour, so one task talks to the managers while another changes the machine.
 pub async fn run(state_dir: &Path) -> Result<Infallible, Error> {
+    let status = watch::Sender::default();
+    let (assignments, received) = watch::channel(pb::AgentAssignment::default());
+    let worker = Worker::open(state_dir, &status, received)?;
     let mut agent = Agent {
-        machine: Machine::open(state_dir)?,
-        connection: None,
-        token_index: 0,
+        state_dir,
+        network: Machine::open_network(state_dir)?,
+        generation: worker.generation(),
+        status: &status,
+        assignments,
+        link: Link::default(),
         version: String::new(),
         converged_at: Instant::now(),
-        failure: None,
+        network_failure: String::new(),
     };
-    let mut pause = Duration::ZERO;
-    loop {
-        // `cluster restore` changes these files while the agent runs.
-        let Err(error) = agent.sync(Enrollment::read(state_dir)?, state_dir).await else {
-            pause = Duration::ZERO;
-            continue;
-        };
-        // An outage gets a few lines in the journal, however long it lasts.
-        if pause < MAX_RETRY_INTERVAL {
-            console::warn(&describe(&error));
-        }
-        // After a rotation of the certificate authority, only the other token works.
-        agent.token_index += 1;
-        pause = (pause * 2).clamp(MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL);
-        tokio::time::sleep(pause.mul_f64(rand::random_range(0.5..1.0))).await;
+    tokio::select! {
+        result = worker.run() => result,
+        result = agent.run() => result,
     }
 }
 
-fn describe(error: &Error) -> String {
-    match error.cause_text().as_str() {
-        "" => error.to_string(),
-        cause => format!("{error}: {cause}"),
-    }
-}
-
-struct Connection {
-    managers: Vec<String>,
-    token: String,
-    client: Client,
-}
-
-/// Steps that the agent could not apply.
-#[derive(Clone, Default)]
-struct Failure {
-    digest: String,
-    message: String,
-    attempt: u64,
-}
-
-struct Agent {
-    machine: Machine,
-    connection: Option<Connection>,
-    token_index: usize,
+struct Agent<'a> {
+    state_dir: &'a Path,
+    network: Machine,
+    /// The lineage and the log index of the latest assignment with steps.
+    generation: (u32, u64),
+    /// The worker's part of the report.
+    status: &'a watch::Sender<pb::AgentReport>,
+    assignments: watch::Sender<pb::AgentAssignment>,
+    link: Link,
     /// The version of the latest assignment.
     version: String,
     converged_at: Instant,
-    failure: Option<Failure>,
+    network_failure: String,
 }
 
-impl Agent {
-    fn client(&mut self, managers: &[String], token: &str) -> Result<Client, Error> {
-        if let Some(open) = self.connection.as_ref().filter(|it| it.managers == managers && it.token == token)
-        {
-            return Ok(open.client.clone());
+impl Agent<'_> {
+    async fn run(&mut self) -> Result<Infallible, Error> {
+        loop {
+            // `cluster restore` changes these files while the agent runs.
+            if let Err(error) = self.sync(Enrollment::read(self.state_dir)?).await {
+                self.link.pause_after(&error).await;
+            }
         }
-        let parsed: JoinToken = token.parse().map_err(|why: String| Error::InvalidToken(why.into()))?;
-        let tls = tls::newcomer(parsed.authority).map_err(|error| Error::InvalidToken(error.into()))?;
-        // This spreads the agents over the managers.
-        let mut addresses = managers.to_vec();
-        addresses.sort_by_cached_key(|_| rand::random::<u32>());
-        let client = Client::with_tls(&Addresses::parse(&addresses.join(","))?, Some(tls))?;
-        self.connection =
-            Some(Connection { managers: managers.to_vec(), token: token.to_owned(), client: client.clone() });
-        Ok(client)
     }
 
-    /// Reports the machine's state, waits for an assignment, and carries it out.
-    async fn sync(&mut self, known: Enrollment, state_dir: &Path) -> Result<(), Error> {
-        let tokens = &known.credential.tokens;
-        let token = tokens.get(self.token_index % tokens.len().max(1)).cloned().unwrap_or_default();
+    /// Reports the machine's state, waits for an assignment or for a change of that state, and passes the assignment on.
+    async fn sync(&mut self, known: Enrollment) -> Result<(), Error> {
         if self.converged_at.elapsed() >= CONVERGE_INTERVAL {
             self.version.clear();
         }
-        let failure = self.failure.clone().unwrap_or_default();
-        let (lineage, index) = self.machine.generation();
-        let client = self.client(&known.managers, &token)?;
+        let mut status = self.status.subscribe();
         let report = pb::AgentReport {
-            subject: known.credential.subject.clone(),
-            token,
             version: self.version.clone(),
-            applied: self.machine.applied(),
-            failed: failure.digest,
-            failure: failure.message,
-            attempt: failure.attempt,
-            lineage,
-            index,
+            lineage: self.generation.0,
+            index: self.generation.1,
+            network_failure: self.network_failure.clone(),
+            ..status.borrow_and_update().clone()
         };
-        let assignment = client.call(async |it| it.agents().sync(report.clone()).await).await?;
+        let assignment = tokio::select! {
+            assignment = self.link.sync(&known, report) => assignment?,
+            _ = status.changed() => return Ok(()),
+        };
         if assignment.version.is_empty() {
             return Ok(());
         }
         let generation = (assignment.lineage, assignment.index);
-        if generation < self.machine.generation() {
+        if generation < self.generation {
             return Err(Error::OutdatedAssignment);
         }
-        let credential = AgentCredential { subject: assignment.subject, tokens: assignment.tokens };
-        let enrollment = Enrollment { credential, managers: assignment.managers };
+        let credential =
+            AgentCredential { subject: assignment.subject.clone(), tokens: assignment.tokens.clone() };
+        let enrollment = Enrollment { credential, managers: assignment.managers.clone() };
         if enrollment != known {
-            enrollment.write(state_dir)?;
+            enrollment.write(self.state_dir)?;
+        }
+        if !assignment.network.is_empty() {
+            let applied = self.network.apply(&parse_steps(&assignment.network)?).await;
+            self.network_failure = applied.err().map(|error| warn(&error)).unwrap_or_default();
         }
         if !assignment.steps.is_empty() {
-            let steps: Vec<Step> =
-                serde_json::from_str(&assignment.steps).map_err(Error::DamagedAgentData)?;
-            self.machine.set_generation(generation);
-            self.failure = self.machine.apply(&steps).await.err().map(|error| {
-                console::warn(&describe(&error));
-                Failure { digest: digest(&steps), message: describe(&error), attempt: assignment.attempt }
-            });
+            self.generation = generation;
         }
-        self.version = assignment.version;
+        self.version.clone_from(&assignment.version);
         self.converged_at = Instant::now();
+        // The assignment may permit an installation, so the next leader must not hear that the machine is unchanged.
+        self.status.send_if_modified(|it| it.update.take_if(|it| it.stage() == Stage::Prepared).is_some());
+        self.assignments.send_replace(assignment);
         Ok(())
     }
+}
+
+/// Writes the error to the journal, and returns its text.
+fn warn(error: &Error) -> String {
+    let text = error.with_cause();
+    console::warn(&text);
+    text
 }

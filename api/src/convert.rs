@@ -290,7 +290,7 @@ impl pb::Condition {
         match self.r#type.as_str() {
             "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" | "ImageWatchStopped" => true,
             "BackupLate" | "NotificationsFailing" | "AddOnsDegraded" | "MachinesOverdue" => true,
-            "MembersImpaired" => true,
+            "MembersImpaired" | "MaintenanceHeld" => true,
             "Healthy" => self.status == "False",
             _ => false,
         }

@@ -69,11 +69,18 @@ pub fn lost_sources(new: &Cluster, old: &Cluster) -> Vec<String> {
 }
 
 /// The flavor properties that a cluster's file has under another name.
-const RENAMED_PROPERTIES: [(&str, &str); 4] = [
+const RENAMED_PROPERTIES: [(&str, &str); 11] = [
     ("EngineLabels", "Labels"),
     ("NodeLabels", "Labels"),
     ("BootService.Files", "Node.Files"),
     ("BootService.Sysctls", "Node.Sysctls"),
+    ("BootService.Packages", "Node.Packages"),
+    ("BootService.AuthorizedKeys", "Access.SSHKey"),
+    ("Version", "Kubernetes.Version"),
+    ("Engine.Version", "Swarm.Version"),
+    ("Engine.Config", "Node.Docker"),
+    ("Kubeadm.KubeletConfiguration", "Node.Kubelet"),
+    ("Install.RegistryLogins", "Node.Registries"),
 ];
 
 /// Names a property of a pool's group as the cluster's file spells it. The file's author has not seen the list of flavors.

@@ -51,7 +51,10 @@ pub use spi::{
     Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error as PluginError, HealthCheck,
     Route,
 };
-pub use world::{ChangeMethod, InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
+pub use world::{
+    AgentReply, AgentRequest, ChangeMethod, InstanceEvent, Listed, ListingError, Patches, Rejection, Upkeep,
+    Verdict, Work, World,
+};
 pub use world::{Volume, VolumeQuery, VolumeReport};
 
 use call_gate::CallGate;

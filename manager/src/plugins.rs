@@ -1,5 +1,6 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
+mod agent_requests;
 pub(crate) mod agent_steps;
 mod autoscaling;
 mod boot_log;
@@ -41,6 +42,7 @@ use model::intent::Task;
 use model::observed::Items;
 use model::plugin::Guarantees;
 use model::redaction::Redactor;
+use model::remediation::Effect;
 use model::secret::SecretName;
 use model::state::StoredSecret;
 use model::state::TemplateRecord;
@@ -53,7 +55,9 @@ use tokio::sync::{Semaphore, watch};
 use crate::lease::Lease;
 use crate::observability::metrics::{self, Metrics};
 use crate::observability::telemetry;
-use crate::world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Work, World};
+use crate::world::{
+    AgentReply, AgentRequest, InstanceEvent, Listed, ListingError, Patches, Rejection, Upkeep, Work, World,
+};
 use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
@@ -82,6 +86,8 @@ pub(crate) struct Plugins {
     pub(crate) boot_reports: crate::boot::progress::Reports,
     pub(crate) agents: crate::agents::reports::AgentReports,
     steps: crate::agents::step_cache::StepCache,
+    /// Held while the secret of the mesh is created.
+    mesh_secret: tokio::sync::Mutex<()>,
     redacting: Arc<Semaphore>,
     metrics: Metrics,
 }
@@ -117,6 +123,7 @@ impl Plugins {
             boot_reports: Default::default(),
             agents: Default::default(),
             steps: Default::default(),
+            mesh_secret: Default::default(),
             redacting: Arc::new(Semaphore::new(MAX_CONCURRENT_REDACTIONS)),
             metrics,
         }
@@ -381,15 +388,44 @@ impl World for Plugins {
         done.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
     }
 
-    async fn can_update(&self, group: &GroupId, from: &Part, to: &Part) -> Result<bool, String> {
+    async fn can_update(&self, group: &GroupId, from: &Part, to: &Part) -> Result<Effect, String> {
         if no_flavor::is_none(to) {
-            return Ok(false);
+            return Ok(Effect::Replace);
         }
         match self.changes_in_place(group, from, to).await {
             // What it accepted before it was upgraded, it may not know any more.
-            Err(error) if error.class == Class::InvalidSpec => Ok(false),
+            Err(error) if error.class == Class::InvalidSpec => Ok(Effect::Replace),
             can => can.map_err(|error| self.redact_error(error).message_from(&to.plugin)),
         }
+    }
+
+    async fn ask_agent(
+        &self,
+        known: &TemplateRecord,
+        member: &model::InstanceRef,
+        request: AgentRequest,
+    ) -> AgentReply {
+        self.request_of_agent(&known.template.flavor, member, request).await
+    }
+
+    fn patches(&self, member: &model::InstanceRef) -> Option<Patches> {
+        let system = self.agents.get(member)?.system?;
+        let ordered = model::Timestamp(system.patched);
+        Some(Patches { ordered, failure: system.patch_failure, needs_reboot: system.needs_reboot })
+    }
+
+    fn order_patches(&self, member: &model::InstanceRef, at: model::Timestamp) {
+        self.agents.permit(member, |it| it.patch = at.0);
+    }
+
+    async fn check_workloads(&self, flavor: &Part, instance: &Description) -> Result<(), String> {
+        let check = async {
+            let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
+            let _turn = known.checks.turn().await;
+            let plugin = self.flavor(&known, flavor, Purpose::reading(group_of(instance), &[])).await;
+            plugin.check_workloads(&self.properties(flavor)?, instance).await
+        };
+        check.await.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
     }
 
     fn has_failed_steps(&self, member: &model::InstanceRef) -> bool {

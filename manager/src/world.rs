@@ -14,12 +14,13 @@ use model::failpoints::{Protection, is_left_out};
 use model::intent::{Intent, Reason, Task};
 use model::observed::Items;
 use model::plugin::Guarantees;
+use model::remediation::Effect;
 use model::spec::Template;
 use model::state::TemplateRecord;
 use model::tags::Tags;
 use model::{
     Description, GroupId, GroupSpec, InstanceId, InstanceRef, Opaque, Outcome, Part, PluginName, Problem,
-    Revision,
+    Revision, Timestamp,
 };
 pub use spi::volumes::{Volume, VolumeQuery, VolumeReport};
 pub use spi::{ChangeMethod, Verdict};
@@ -82,6 +83,8 @@ pub struct Work {
     pub must_drain: bool,
     /// The instance leaves its group with volumes that no user has given up.
     pub has_volumes: bool,
+    /// No volume of the instance is on record, not even one whose loss a user has accepted.
+    pub is_empty: bool,
     /// The whole group is being destroyed.
     pub group_ends: bool,
     /// The instance that is destroyed gets a successor, which may need its disks.
@@ -179,6 +182,42 @@ pub enum Upkeep {
     Update,
 }
 
+/// What the leader wants from a member's agent. Each request has the time that identifies it, so repeating it changes nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AgentRequest {
+    /// Asks how far an update of the components is, and permits nothing.
+    Prepare(Timestamp),
+    /// Permits the update, because the member is drained.
+    Install(Timestamp),
+    /// Permits the reboot, because the member is drained. With `may_have_begun`, an earlier leader may have permitted it.
+    Reboot { ordered: Timestamp, may_have_begun: bool },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AgentReply {
+    /// This leader has permitted nothing, and the agent reports nothing that has begun. The text says what is awaited.
+    Waiting(String),
+    /// The agent awaits the permission to install.
+    Prepared,
+    /// The machine may be changing.
+    Working,
+    Done,
+    /// The agent has given up, and has rolled the machine back where it could.
+    Failed(String),
+    /// No agent can reboot the machine.
+    Unable,
+}
+
+/// What an agent reports about its machine's security updates.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Patches {
+    /// The latest order that it has carried out.
+    pub ordered: Timestamp,
+    /// Why that has failed, or nothing.
+    pub failure: String,
+    pub needs_reboot: bool,
+}
+
 /// An event of an instance plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InstanceEvent {
@@ -228,14 +267,41 @@ pub trait World: Send + Sync + 'static {
         self.tend(known, instance, Upkeep::Drain, lease)
     }
 
-    /// Asks the flavor whether an instance that was made with `from` gets what `to` says while it runs. An error says that
-    /// it could not be asked; one that takes either for invalid cannot do it.
+    /// Asks the flavor how an instance that was made with `from` gets what `to` says. An error says that the flavor could not be asked.
+    /// If it takes either for invalid, the instance is replaced.
     fn can_update(
         &self,
         group: &model::GroupId,
         from: &Part,
         to: &Part,
-    ) -> impl Future<Output = Result<bool, String>> + Send;
+    ) -> impl Future<Output = Result<Effect, String>> + Send;
+
+    /// Waits a few seconds for the agent of a member of this template, unless it has a result.
+    fn ask_agent(
+        &self,
+        _known: &TemplateRecord,
+        _member: &InstanceRef,
+        _request: AgentRequest,
+    ) -> impl Future<Output = AgentReply> + Send {
+        async { AgentReply::Unable }
+    }
+
+    /// `None` unless an agent that can install security updates has called recently.
+    fn patches(&self, _member: &InstanceRef) -> Option<Patches> {
+        None
+    }
+
+    /// Tells the member's agent to install security updates.
+    fn order_patches(&self, _member: &InstanceRef, _at: Timestamp) {}
+
+    /// Fails while a workload that ran on the instance before its latest drain does not run again.
+    fn check_workloads(
+        &self,
+        _flavor: &Part,
+        _instance: &Description,
+    ) -> impl Future<Output = Result<(), String>> + Send {
+        async { Ok(()) }
+    }
 
     /// Whether the latest update of the member has failed in a step of its agent, so that waiting for it is pointless.
     fn has_failed_steps(&self, _member: &InstanceRef) -> bool {

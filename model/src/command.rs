@@ -400,6 +400,8 @@ pub enum Order {
     Interrupt,
     /// The member holds data and is missing. Its slot is filled again, and nothing is destroyed. Since feature level 4.
     ConfirmLoss,
+    /// A restart for a cluster's maintenance. It is refused unless the cluster can spare the member now. Since feature level 5.
+    Reboot,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

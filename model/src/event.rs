@@ -209,8 +209,13 @@ kinds! {
     InstancePreserved,
     /// An instance that healing had preserved has recovered, and is a member again.
     InstanceReturned,
+    /// A member will be drained, because a change to the spec restarts its components.
+    InstanceUpdating,
     /// A change to the spec was applied to a running member, without replacing the member.
     InstanceUpdated,
+    /// An update with a drain has failed or was withdrawn, and the member serves again with its earlier template. The message gives
+    /// the cause.
+    InstanceUpdateUndone,
     /// The automatic restart and replacement of unhealthy members was suspended, because too many members are
     /// unhealthy. Look for a common cause, such as the image, the network or the health check.
     BreakerOpened,

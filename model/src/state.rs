@@ -15,6 +15,7 @@ mod creation_rate;
 mod data;
 mod deletion;
 mod destroyed;
+mod disruption;
 mod group;
 mod groups;
 mod holds;

@@ -1,6 +1,7 @@
 //! A cluster that manages itself: each member of one group runs a manager, and destroying the member stops that manager instantly.
 
 mod machines;
+mod updates;
 
 use std::time::Duration;
 
@@ -133,5 +134,9 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
     step("a failed boot during growth", declare(grown), size, size).await?;
     let healing = Healing { replace: None, ..healing };
     machines.block_next_drain();
-    step(BLOCKED_ROLLOUT, declare(GroupSpec { healing, ..spec(&names, "v3") }), size, size).await
+    step(BLOCKED_ROLLOUT, declare(GroupSpec { healing, ..spec(&names, "v3") }), size, size).await?;
+    names.extend((100..).take(3 - size));
+    let last = GroupSpec { healing, ..spec(&names, "v3") };
+    step("a resize", declare(last.clone()), 3, 3).await?;
+    updates::update_in_place(machines, &last, plan, run).await
 }

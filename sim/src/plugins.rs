@@ -145,9 +145,14 @@ impl World for Plugins {
         reports
     }
 
-    async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
+    async fn can_update(
+        &self,
+        _: &model::GroupId,
+        _: &Part,
+        _: &Part,
+    ) -> Result<model::remediation::Effect, String> {
         self.awake().await;
-        Ok(false)
+        Ok(model::remediation::Effect::Replace)
     }
 
     async fn health(&self, flavor: &Part, instance: &Description) -> Verdict {

@@ -4,6 +4,9 @@ mod backups;
 mod capacity;
 mod host_firewall;
 mod image_source;
+mod maintenance;
+mod mesh;
+mod node;
 mod pool;
 mod ranges;
 mod webhook;
@@ -19,6 +22,8 @@ use crate::ids::{GroupId, PluginName};
 pub use backups::{BackupLocation, Backups};
 pub use capacity::RangeShortage;
 pub use image_source::ImageSource;
+pub use maintenance::Maintenance;
+pub use mesh::{MESH_DEVICE, MESH_PORT, MESH_SECRET, MeshHost};
 pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};
 pub use webhook::Webhook;
 
@@ -54,6 +59,7 @@ pub struct Cluster {
     pub access: Access,
     /// `None` for `Backups: none`.
     pub backups: Option<Backups>,
+    pub maintenance: Option<Maintenance>,
     /// By their names.
     pub notifications: BTreeMap<String, Webhook>,
     /// In a stored spec: defaults and looked-up values, which stay the same in later releases.
@@ -78,6 +84,8 @@ pub struct Provider {
     pub range: Option<Ipv4Net>,
     /// The entries of the `ssh` plugin's hosts file.
     pub hosts: Vec<Value>,
+    /// `Mesh`, as written. See [`Cluster::has_mesh`].
+    pub mesh: Option<bool>,
     pub options: BTreeMap<String, String>,
     /// Options whose values are files that the managers need too.
     pub files: BTreeMap<String, String>,
@@ -134,6 +142,7 @@ impl Cluster {
             "Node",
             "Access",
             "Backups",
+            "Maintenance",
             "Notifications",
             "MaxAge",
             "TestImage",
@@ -158,7 +167,7 @@ impl Cluster {
         if hardened == Some(false) {
             properties.get("Hardened").wrong("hardening cannot be turned off", "remove the field");
         }
-        pool::read_node(properties.get("Node"));
+        node::read(properties.get("Node"), &properties);
         let control_plane = properties.get("ControlPlane");
         Self {
             orchestrator,
@@ -176,6 +185,7 @@ impl Cluster {
                 .collect(),
             access: Access::read(properties.get("Access").required()),
             backups: Backups::read(properties.get("Backups")),
+            maintenance: Maintenance::read(properties.get("Maintenance")),
             notifications: Webhook::read_all(&properties.get("Notifications")),
             resolved: stored.get("Resolved").tags(),
             groups: stored.get("Groups").texts().iter().map(GroupId::new).collect(),
@@ -217,6 +227,13 @@ impl Cluster {
     /// can lock somebody out, so no upgrade adds them by itself.
     pub fn is_hardened(&self) -> bool {
         self.resolved.get(Self::LAYOUT).is_some_and(|it| it == Self::HARDENED_LAYOUT)
+    }
+
+    /// Whether the spec has a field that InfraKit 0.5.0 cannot read.
+    pub fn has_fields_of_level_5(&self) -> bool {
+        self.maintenance.is_some()
+            || self.provider.mesh.is_some()
+            || self.pools().any(|pool| pool.node.iter().any(Value::is_object))
     }
 
     /// What hardening gives this cluster, for plans and for `doctor`.
@@ -289,6 +306,7 @@ impl Provider {
             "Network",
             "Image",
             "Hosts",
+            "Mesh",
             "Options",
             "Files",
             "Environment",
@@ -305,11 +323,17 @@ impl Provider {
                 );
             }
         }
+        if provider.get("Mesh").flag() == Some(true) && provider.get("Hosts").is_absent() {
+            provider
+                .get("Mesh")
+                .wrong("the mesh connects only the hosts in Provider.Hosts", "remove the field");
+        }
         Self {
             plugin: provider.get("Plugin").plugin(),
             location: provider.get("Location").text(),
             range: ranges::ipv4(&provider.get("Network")),
             hosts: provider.get("Hosts").items().iter().map(Field::map).collect(),
+            mesh: provider.get("Mesh").flag(),
             options: provider.get("Options").tags(),
             files: provider.get("Files").tags(),
             environment: provider.get("Environment").texts(),

@@ -43,6 +43,10 @@ pub const KEEPS_VOLUMES: &str = "infrakit.keeps-volumes";
 /// `true` in the description that a flavor gets to drain an instance, if no user has given its volumes up. No provider stores it.
 pub const HAS_VOLUMES: &str = "infrakit.has-volumes";
 
+/// `true` in the description that a flavor gets to drain an instance or to clean up after it, if the instance gets a successor and has
+/// held no data. No provider stores it.
+pub const PASSES_LABELS: &str = "infrakit.passes-labels";
+
 /// On the machines of a `cluster`: a `ProtectionTag`. It is no part of a template.
 pub const PROTECTION: &str = "infrakit.protection";
 

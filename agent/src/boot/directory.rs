@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use crate::error::{Error, cannot_use};
-pub(super) use crate::resident::MANAGERS;
+pub(super) use crate::resident::{ADDRESS, MANAGERS};
 
 /// The fetched boot data, and the script of the current step. Both contain secrets.
 pub(super) const DATA: &str = "data";
@@ -13,8 +13,6 @@ pub(super) const SCRIPT: &str = "step-script";
 const SNAPSHOT: &str = "step-snapshot";
 /// The address of this machine's own manager, once manager.sh has installed the manager.
 pub(super) const OWN_MANAGER: &str = "step-own-manager";
-/// The `INFRAKIT_ADDRESS` of the latest step.
-pub(super) const ADDRESS: &str = "step-address";
 /// Contains the name of the step that failed.
 pub(super) const FAILED: &str = "failed";
 pub(super) const FINISHED: &str = "finished";

@@ -1,4 +1,4 @@
-//! The boot step for `BootService.Firewall`, and the script that gives a running machine new rules.
+//! The boot step for `BootService.Firewall`, and the script that gives a running machine new rules where its agent cannot.
 
 use kit::boot::{APT_INSTALL, WRITE_FILE, named_step};
 use template::shell_quote;

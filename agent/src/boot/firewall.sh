@@ -27,7 +27,7 @@ Restart=always
 [Install]
 WantedBy=multi-user.target
 END
-  # An update during the boot is newer than the boot data.
+  # The agent's update is newer than the boot data.
   [ -e $file ] || printf %s "$rules" | write_file $file
   # The unit's own error would be only in the journal.
   nft -f $file
@@ -41,8 +41,7 @@ END
   }
 }
 
+# The file stays as it is, because the agent would restore it. These rules last until the managers change the file, or until a reboot.
 update_firewall() {
-  [ -e "${file%/*}/token" ] || { echo "its boot has not begun" >&2; exit 1; }
-  printf %s "$rules" | write_file $file
-  [ ! -e $unit ] || nft -f $file
+  [ ! -e $unit ] || printf %s "$rules" | nft -f -
 }

@@ -14,10 +14,10 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::directory::{ADDRESS, Directory, MANAGERS, SCRIPT};
-use super::{address, firewall, manager};
+use super::{address, firewall, manager, mesh};
 use crate::console;
 use crate::error::{Error, cannot_use};
-use crate::resident::install_command;
+use crate::resident::{connect_command, install_command, packages_boot_script};
 
 /// Applies to named steps. Any other script may not be idempotent, so it runs again only if a reboot has interrupted it.
 const MAX_ATTEMPTS: u32 = 3;
@@ -33,13 +33,14 @@ const DONE: &str = "done";
 const NOTIFY_FLAVORS: &str = r#"notify() { for it in "$INFRAKIT_BOOT_DIR"/report-*; do [ ! -e "$it" ] || sh -e "$it" "$1" || return; done; }"#;
 
 /// The boot applies the agent's steps with the agent's code, so a new machine equals one that was updated.
-fn apply_step(name: &str, steps: &[&Step]) -> Option<String> {
+fn apply_step(name: &str, steps: &[Step]) -> Option<String> {
     let input = shell_quote(&serde_json::json!(steps).to_string());
     let command = r#""$INFRAKIT_BOOT_DIR/infrakit" agent apply --state-dir "$INFRAKIT_BOOT_DIR""#;
     (!steps.is_empty()).then(|| named_step(name, &format!("printf %s {input} | {command}")))
 }
 
-fn scripts_of(data: &BootData) -> Vec<String> {
+/// The first machine of a cluster has no manager to ask until its boot has ended.
+fn scripts_of(data: &BootData, is_first: bool) -> Vec<String> {
     let steps = steps_of(&data.script).unwrap_or_else(|| vec![&data.script]);
     let mut scripts = Vec::new();
     // This comes first, so that an operator can log in whichever later step fails.
@@ -49,12 +50,29 @@ fn scripts_of(data: &BootData) -> Vec<String> {
     }
     scripts.extend((!data.firewall_rules.is_empty()).then(|| firewall::step(&data.firewall_rules)));
     let is_file = |step: &&Step| {
-        matches!(step.content, Content::Text { .. }) && data.settings.files.contains_key(&step.path)
+        matches!(step.content, Content::Text { .. })
+            && (step.is_exclusive || data.settings.files.contains_key(&step.path))
     };
-    scripts.extend(apply_step("write the files", &Vec::from_iter(data.steps.iter().filter(is_file))));
+    // Nothing runs yet that could reload a file.
+    let without_scripts = |step: &Step| {
+        let mut step = step.clone();
+        (step.reload, step.check) = Default::default();
+        step
+    };
+    let files = Vec::from_iter(data.steps.iter().filter(is_file).map(without_scripts));
+    scripts.extend(apply_step("write the files", &files));
+    if !data.settings.packages.is_empty() {
+        let names = Vec::from_iter(data.settings.packages.iter().cloned());
+        scripts.push(named_step("install the packages", &packages_boot_script(&names)));
+    }
+    if data.has_mesh {
+        scripts.push(mesh::step());
+        let credential = data.agent.as_ref().filter(|_| !is_first);
+        scripts.extend(credential.map(|it| named_step("join the mesh", &connect_command(it))));
+    }
     scripts.extend(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
     // Removing a sysctl must restore the value that the orchestrator has set, so the rest comes after the flavor's scripts.
-    scripts.extend(apply_step("apply the node's settings", &Vec::from_iter(&data.steps)));
+    scripts.extend(apply_step("apply the node's settings", &data.steps));
     scripts.extend(data.settings.manager.as_ref().map(|setup| manager::step(data, setup)));
     scripts.extend(data.agent.as_ref().map(|it| named_step("start the agent", &install_command(it))));
     let notify = format!(
@@ -64,14 +82,14 @@ fn scripts_of(data: &BootData) -> Vec<String> {
     scripts
 }
 
-/// Returns the name of the step that has failed, if any. `current` gets the name of each step.
+/// Returns the name of the step that has failed, if any. `current` gets the name of each step, except on a cluster's first machine.
 pub(super) async fn run_all(
     data: &BootData,
     directory: &Directory,
-    current: &watch::Sender<String>,
+    current: Option<&watch::Sender<String>>,
 ) -> Result<Option<String>, Error> {
     let mut unnamed = 0;
-    for (number, script) in scripts_of(data).iter().enumerate() {
+    for (number, script) in scripts_of(data, current.is_none()).iter().enumerate() {
         unnamed += usize::from(step_name(script).is_none());
         let name = step_name(script).map_or_else(|| format!("script {unnamed}"), str::to_owned);
         let file = format!("step-{number:02}-state");
@@ -79,7 +97,9 @@ pub(super) async fn run_all(
         if state == DONE {
             continue;
         }
-        current.send_replace(name.clone());
+        if let Some(current) = current {
+            current.send_replace(name.clone());
+        }
         let boots = state.parse::<u32>().unwrap_or_default() + 1;
         directory.write(&file, &boots.to_string())?;
         if !run_step(&name, script, boots, data, directory).await? {

@@ -5,7 +5,7 @@ use std::path::Path;
 use spi::boot::AgentCredential;
 use template::shell_quote;
 
-use super::machine::run_script;
+use super::script::run_script;
 use crate::error::{Error, cannot_use};
 
 pub const STATE_DIR: &str = "/var/lib/infrakit-boot";
@@ -24,13 +24,13 @@ pub(super) struct Enrollment {
 
 impl Enrollment {
     pub(super) fn read(state_dir: &Path) -> Result<Self, Error> {
-        let read = |name: &str| {
-            let path = state_dir.join(name);
-            std::fs::read_to_string(&path).map_err(cannot_use(&path))
-        };
+        Self::with_credential(state_dir, &read(&state_dir.join(CREDENTIAL))?)
+    }
+
+    pub(super) fn with_credential(state_dir: &Path, credential: &str) -> Result<Self, Error> {
         Ok(Self {
-            credential: serde_json::from_str(&read(CREDENTIAL)?).map_err(Error::DamagedAgentData)?,
-            managers: read(MANAGERS)?.split_whitespace().map(str::to_owned).collect(),
+            credential: serde_json::from_str(credential).map_err(Error::DamagedAgentData)?,
+            managers: read(&state_dir.join(MANAGERS))?.split_whitespace().map(str::to_owned).collect(),
         })
     }
 
@@ -40,23 +40,41 @@ impl Enrollment {
     }
 }
 
+fn read(path: &Path) -> Result<String, Error> {
+    std::fs::read_to_string(path).map_err(cannot_use(path))
+}
+
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     spi::write_atomically(path, text, mode).map_err(cannot_use(path))
 }
 
-/// The shell command that runs [`install`] with the program in `$INFRAKIT_BOOT_DIR`. No command line has the credential.
-pub fn install_command(credential: &AgentCredential) -> String {
+/// No command line has the credential.
+fn command(action: &str, credential: &AgentCredential) -> String {
     let input = shell_quote(&serde_json::json!(credential).to_string());
     format!(
-        r#"printf %s {input} | "$INFRAKIT_BOOT_DIR/infrakit" agent install --state-dir "$INFRAKIT_BOOT_DIR""#
+        r#"printf %s {input} | "$INFRAKIT_BOOT_DIR/infrakit" agent {action} --state-dir "$INFRAKIT_BOOT_DIR""#
     )
+}
+
+/// The shell command that runs [`install`] with the program in `$INFRAKIT_BOOT_DIR`.
+pub fn install_command(credential: &AgentCredential) -> String {
+    command("install", credential)
+}
+
+pub(crate) fn connect_command(credential: &AgentCredential) -> String {
+    command("connect", credential)
+}
+
+/// Whether the agent is a service of this machine. In another directory, a user or a test runs it.
+pub(super) fn is_service(state_dir: &Path) -> bool {
+    state_dir == Path::new(STATE_DIR) && Path::new("/run/systemd/system").is_dir()
 }
 
 /// Stores a credential in JSON, and starts the service. Without systemd, or in another directory, the user starts the agent.
 pub async fn install(state_dir: &Path, credential: &str) -> Result<(), Error> {
     serde_json::from_str::<AgentCredential>(credential).map_err(Error::DamagedAgentData)?;
     write(&state_dir.join(CREDENTIAL), credential, 0o600)?;
-    if state_dir != Path::new(STATE_DIR) || !Path::new("/run/systemd/system").is_dir() {
+    if !is_service(state_dir) {
         return Ok(());
     }
     write(Path::new(UNIT_PATH), UNIT, 0o644)?;

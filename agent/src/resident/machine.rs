@@ -6,24 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use spi::steps::{Content, Step, digest};
-use tokio::process::Command;
 
 use super::edits;
 use super::files::{Entry, read, replace};
+use super::record::Stored;
+use super::script::run_script;
 use crate::console;
 use crate::error::{Error, cannot_use};
 
-/// The user data deletes every `step-*` file that an image has from another machine. The `ssh` plugin's reset knows this name too.
+/// The `ssh` plugin's reset knows both names too.
 const RECORD: &str = "step-agent-record";
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
+const NETWORK_RECORD: &str = "step-agent-network";
 const DEFAULT_MODE: u32 = 0o644;
 
-/// The agent's file on the machine. Every later release must read it.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
@@ -62,30 +60,20 @@ enum Change {
     SetParameter(String),
 }
 
-/// The error has the last line that the script has printed.
-pub(super) async fn run_script(script: &str) -> io::Result<()> {
-    if script.is_empty() {
-        return Ok(());
-    }
-    let mut command = Command::new("sh");
-    command.args(["-c", script]).current_dir("/").stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(SCRIPT_TIMEOUT, command.output()).await??;
-    if output.status.success() {
-        return Ok(());
-    }
-    let errors = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(errors.lines().last().map_or_else(|| output.status.to_string(), str::to_owned)))
-}
-
 fn entry_names(lists: &BTreeMap<String, Vec<String>>) -> BTreeMap<String, BTreeSet<String>> {
     let names = |list: &Vec<String>| list.iter().map(|entry| edits::entry_name(entry).to_owned()).collect();
     lists.iter().map(|(key, list)| (key.clone(), names(list))).collect()
 }
 
 impl Undo {
-    /// What undoes `content`, and whatever the step has put into the file before.
-    fn for_content(content: &Content, path: &Path, before: Option<Self>) -> io::Result<Self> {
-        Ok(match (content, before) {
+    /// What undoes the step, and whatever it has put into the file before.
+    fn for_step(step: &Step, before: Option<Self>) -> io::Result<Self> {
+        let path = Path::new(&step.path);
+        Ok(match (&step.content, before) {
+            (Content::Component(_) | Content::Packages(_), _) => {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
+            (Content::Text { .. }, _) if step.is_exclusive => Self::File(None),
             (Content::Text { .. }, Some(kept @ Self::File(_)))
             | (Content::KernelParameter(_), Some(kept @ Self::Parameter(_))) => kept,
             (Content::Text { .. }, _) => Self::File(read(path)?),
@@ -151,22 +139,17 @@ impl Undo {
 }
 
 pub(super) struct Machine {
-    path: PathBuf,
-    record: Record,
-    /// What the file has.
-    saved: Record,
+    record: Stored<Record>,
 }
 
 impl Machine {
     pub(super) fn open(state_dir: &Path) -> Result<Self, Error> {
-        let path = state_dir.join(RECORD);
-        let record: Record = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
-            bytes => {
-                serde_json::from_slice(&bytes.map_err(cannot_use(&path))?).map_err(Error::DamagedAgentData)?
-            }
-        };
-        Ok(Self { path, saved: record.clone(), record })
+        Ok(Self { record: Stored::open(state_dir.join(RECORD))? })
+    }
+
+    /// For the steps that come from the cluster, which change independently of the template's.
+    pub(super) fn open_network(state_dir: &Path) -> Result<Self, Error> {
+        Ok(Self { record: Stored::open(state_dir.join(NETWORK_RECORD))? })
     }
 
     /// The digest of the machine's steps, or nothing if it has never applied any.
@@ -186,6 +169,7 @@ impl Machine {
     /// If a new or changed step fails, the machine returns to the steps that it had. A step that it had before may have broken since,
     /// as with the sysctl of an interface that is gone. That is an error too, but it must not keep a removed key in place.
     pub(super) async fn apply(&mut self, steps: &[Step]) -> Result<(), Error> {
+        let steps = &Vec::from_iter(steps.iter().filter(|step| step.component_state().is_none()).cloned());
         let previous = self.record.applied.clone();
         let mut failures = self.converge(steps).await;
         let is_old = |path: &str| {
@@ -194,13 +178,13 @@ impl Machine {
         if let Some(at) = failures.iter().position(|(path, _)| !is_old(path)) {
             if let Some(previous) = &previous {
                 for (_, error) in self.converge(previous).await {
-                    console::warn(&format!("cannot roll back completely: {error}: {}", error.cause_text()));
+                    console::warn(&format!("cannot roll back completely: {}", error.with_cause()));
                 }
             }
             return Err(failures.swap_remove(at).1);
         }
-        self.record.applied = Some(steps.to_vec());
-        self.save().map_err(cannot_use(&self.path))?;
+        self.record.applied = Some(steps.clone());
+        self.record.save().map_err(cannot_use(&self.record.path))?;
         failures.pop().map_or(Ok(()), |(_, error)| Err(error))
     }
 
@@ -209,14 +193,6 @@ impl Machine {
         self.record.claims.values_mut().for_each(|claim| claim.reload.clear());
         self.record.applied = None;
         self.converge(&[]).await.pop().map_or(Ok(()), |(_, error)| Err(error))
-    }
-
-    fn save(&mut self) -> io::Result<()> {
-        if self.record != self.saved {
-            spi::write_atomically(&self.path, serde_json::to_vec(&self.record)?, 0o600)?;
-            self.saved = self.record.clone();
-        }
-        Ok(())
     }
 
     /// Continues after a failure, so that one broken step does not keep the others from being corrected. Returns the failures with
@@ -243,7 +219,7 @@ impl Machine {
     fn claim_for(&self, step: &Step) -> io::Result<Claim> {
         let before = self.record.claims.get(&step.path).cloned();
         let needs_reload = before.as_ref().is_some_and(|claim| claim.needs_reload);
-        let undo = Undo::for_content(&step.content, Path::new(&step.path), before.map(|claim| claim.undo))?;
+        let undo = Undo::for_step(step, before.map(|claim| claim.undo))?;
         Ok(Claim { name: step.name.clone(), undo, reload: step.reload.clone(), needs_reload })
     }
 
@@ -258,7 +234,7 @@ impl Machine {
             claim.undo = Undo::Entries(entry_names(lists));
         }
         self.record.claims.insert(step.path.clone(), claim);
-        self.save()
+        self.record.save()
     }
 
     async fn remove(&mut self, path: &str, mut claim: Claim) -> io::Result<()> {
@@ -267,7 +243,7 @@ impl Machine {
             run_script(&claim.reload).await?;
         }
         self.record.claims.remove(path);
-        self.save()
+        self.record.save()
     }
 
     /// Stores the claim, and then changes the file if that is necessary.
@@ -276,7 +252,7 @@ impl Machine {
         let Some(change) = claim.undo.change(file, wanted)? else { return Ok(()) };
         claim.needs_reload = true;
         self.record.claims.insert(path.to_owned(), claim.clone());
-        self.save()?;
+        self.record.save()?;
         match change {
             Change::Replace(new) => replace(file, &new)?,
             Change::Remove => fs::remove_file(file)?,

@@ -22,6 +22,8 @@ enum Action {
     Run,
     /// Store the credential on the standard input, and start the service
     Install,
+    /// Join the cluster's network, with the credential on the standard input
+    Connect,
     /// Apply the steps on the standard input
     Apply,
     /// Remove everything that steps have added
@@ -36,6 +38,7 @@ pub(crate) async fn run(args: AgentArgs) -> Result<u8, Failure> {
     match args.action {
         Action::Run => match resident::run(&args.state_dir).await? {},
         Action::Install => resident::install(&args.state_dir, &input()?).await?,
+        Action::Connect => resident::connect(&args.state_dir, &input()?).await?,
         Action::Apply => resident::apply(&args.state_dir, &input()?).await?,
         Action::Undo => resident::undo(&args.state_dir).await?,
     }

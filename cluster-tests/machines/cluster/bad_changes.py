@@ -30,8 +30,10 @@ def changes(cluster):
     if not cluster.is_kubernetes:
         # `apply` checks the names of options, but only the plugin checks their values.
         option = {"Flavor": {"BootService": {"Manager": {"Options": {"aws.types": "typo"}}}}}
+        # Without the change of the environment, the setting would be tried in place.
+        engine = {"Engine": {"Config": {"debugg": True}}, "BootService": {"Environment": {"ROUND": "engine-flag"}}}
         return {
-            "engine-flag": ({"Flavor": {"Engine": {"Config": {"debugg": True}}}}, "debugg"),
+            "engine-flag": ({"Flavor": engine}, "debugg"),
             "swarm-port": (blocking(cluster, 2377), "2377"),
             "manager-port": (blocking(cluster, 7701), "7701"),
         } | ({"plugin-option": (option, "unknown type `typo`")} if cluster.provider == "aws" else {})

@@ -7,7 +7,15 @@ from pathlib import Path
 
 import yaml
 from laptops import LAPTOP, OTHER_LAPTOP
-from subject import ACCOUNT, CONTROL_PLANE, KUBERNETES_VERSION, POOL, kubernetes, on
+from subject import (
+    ACCOUNT,
+    CONTROL_PLANE,
+    KUBERNETES_VERSION,
+    POOL,
+    kubernetes,
+    on,
+    with_new_machines,
+)
 from support import check, repeating, until
 
 PORTS = [22, 80, 2377, 2379, 6443, 7701, 7946, 10250, 30080]
@@ -139,17 +147,18 @@ def upgrade_in_order(cluster, spec):
     cluster.connect()
     with cluster.writer().running(2), repeating(sample, 2):
         if cluster.managers >= 3:
-            cluster.submit(spec, "--allow-data-loss")
+            cluster.submit(spec)
             until("two machines are upgraded", lambda: cluster.voters() and samples and sum(upgraded(samples[-1], CONTROL_PLANE)) >= 2, 1200, 3)
             until("all managers are reachable", lambda: set(cluster.voters().values()) == {"Reachable"})
             cluster.kill_leader()
-        cluster.apply(spec, "--allow-data-loss")
+        cluster.apply(spec)
     early = [it for it in samples if any(upgraded(it, POOL)) and not all(upgraded(it, CONTROL_PLANE))]
     check(samples and not early, f"a worker was upgraded before the control plane: {early[:1]}")
 
 
 def upgrade(cluster):
-    check(cluster.is_kubernetes, "the lab has only one version of Docker")
+    """With new machines."""
+    check(cluster.is_kubernetes, "for a Swarm, use the trial docker-upgrade")
     cluster.delete()
     cluster.init()
     new = cluster.read()
@@ -157,25 +166,26 @@ def upgrade(cluster):
     cluster.create()
     cluster.client("create", "configmap", "kept")
     cluster.ensure_database()
-    cluster.databases.give_up()
     cluster.write(new | {"Kubernetes": new["Kubernetes"] | {"Version": "1.35.0"}})
     refusal = LAPTOP.run("infrakit", "plan", cluster.file, codes=(65,))
     check("cannot skip a minor version" in refusal, refusal)
     before, began = cluster.identities(), time.monotonic()
+    for path in (["ControlPlane"], *(["Workers", it] for it in new["Workers"])):
+        new = with_new_machines(new, *path)
     upgrade_in_order(cluster, new)
     # The first calls must succeed, and `apply` has not used the default context.
     LAPTOP.show("infrakit", "status")
     cluster.client("version")
     until("the cluster is whole", cluster.check_whole, 120, 3)
     versions = set(cluster.client("get", "nodes", "-o", "jsonpath={..kubeletVersion}").split())
-    check(versions == {f"v{KUBERNETES_VERSION}"} and not before & cluster.identities(), f"the nodes have {versions}")
+    check(versions == {f"v{KUBERNETES_VERSION}"} and before == cluster.identities(), f"a machine was replaced, or the nodes have {versions}")
     cluster.client("get", "configmap", "kept")
     dns = ("--namespace=kube-system", "deployment/coredns")
     until("CoreDNS follows", lambda: cluster.client("get", *dns, "-o=jsonpath={..image}").endswith(":v1.12.1"), 60)
     cluster.client("rollout", "status", *dns)
     proxy = ("get", "--namespace=kube-system", "daemonset/kube-proxy", "-o=jsonpath={..image}")
     until("kube-proxy follows", lambda: f"kube-proxy:v{KUBERNETES_VERSION}" in cluster.client(*proxy), 60)
-    return f"every machine replaced in {time.monotonic() - began:.0f} s; both contexts follow without a login"
+    return f"every machine upgraded in place in {time.monotonic() - began:.0f} s"
 
 
 def lose_everything(cluster):

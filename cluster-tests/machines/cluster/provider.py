@@ -5,10 +5,12 @@ The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `
 """
 
 import importlib
+import json
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from xmlrpc.server import SimpleXMLRPCServer
 
@@ -60,6 +62,14 @@ def act(verb, server):
     run(MACHINE, verb, server.id, server.private, INTERNET, *second, text=server.user_data, timeout=300)
 
 
+def has_rebooted(server):
+    """A reboot from within ends the container's first process. So does a power cut, but `machine stop` first removes `powered`."""
+    with suppress(FileNotFoundError):
+        process = json.loads((STATE / "runc" / f"{STATE.name}-{server.id}" / "state.json").read_text())["init_process_pid"]
+        return not Path(f"/proc/{process}/exe").exists() and (STATE / server.id / "powered").exists()
+    return False
+
+
 class Control(SimpleXMLRPCServer):
     def __init__(self, account):
         super().__init__(CONTROL, logRequests=False, allow_none=True)
@@ -84,7 +94,10 @@ def main(provider):
     threading.Thread(target=Control(account).serve_forever, daemon=True).start()
     (STATE / "environment").write_text("".join(f"{name}={value}\n" for name, value in account.environment().items()))
     while not time.sleep(0.2):
+        rebooted = {it.id for it in known.values() if has_rebooted(it)}
         with account.lock:
+            for server in rebooted and rebooted & {it.id for it in account.servers()}:
+                account.reboot(server)
             servers, listeners = {it.id: it for it in account.servers()}, account.listeners()
         router.follow(servers.values(), listeners)
         power = {it.id: (it.is_running, it.restarts) for it in known.values()}

@@ -1,12 +1,10 @@
 """Hosts with sshd, a sudo user and no firewall. A host counts as a cluster's machine while it is claimed."""
 
 import itertools
-import json
 import re
 import threading
-from collections import defaultdict
+from collections import Counter
 from contextlib import suppress
-from pathlib import Path
 
 from running import MACHINE
 from support import run
@@ -30,19 +28,10 @@ def has_firewall(server):
     return "inet infrakit" in run(MACHINE, "exec", server.id, "sh", "-c", "nft list tables", codes=[0, 1, 127, 255])
 
 
-def ended_boots(server):
-    """A reboot ends the container's first process."""
-    with suppress(FileNotFoundError):
-        process = json.loads((STATE / "runc" / f"{STATE.name}-{server.id}" / "state.json").read_text())["init_process_pid"]
-        if not Path(f"/proc/{process}/exe").exists():
-            return {process}
-    return set()
-
-
 class Account:
     def __init__(self):
         self.lock, self.hosts, self.ids = threading.Lock(), {}, (f"i-{it:012}" for it in itertools.count(1))
-        self.boots = defaultdict(set)
+        self.restarts = Counter()
 
     def environment(self):
         return {}
@@ -73,8 +62,7 @@ class Account:
         servers = [Server(network="10.0.0.0/16", tags={}, **it) for it in self.hosts.values()]
         for it in servers:
             it.tags = dict(re.findall(r'"(infrakit\.[^"]+)":"([^"]*)"', claim(it)))
-            self.boots[it.id] |= ended_boots(it)
-            it.restarts = len(self.boots[it.id])
+            it.restarts = self.restarts[it.id]
         return servers
 
     def listeners(self):
@@ -91,7 +79,7 @@ class Account:
         next(it for it in self.hosts.values() if it["id"] == server)["id"] = next(self.ids)
 
     def reboot(self, server):
-        self.boots[server].add(object())
+        self.restarts[server] += 1
 
     def delay_changes(self, _):
         """A claim and a reset are slow already."""

@@ -1,9 +1,10 @@
 //! The orchestrator's flavor of a pool, with the boot service and the add-ons.
 
-use model::objects::cluster::{NodePool, Orchestrator};
+use model::objects::cluster::{MESH_DEVICE, NodePool, Orchestrator};
 use serde_json::{Map, Value, json};
 
 use crate::input::Input;
+use crate::node;
 use crate::patch::merge_properties;
 use crate::release::release_of;
 use crate::resolved::{RUNS_PODS, SSH_KEY};
@@ -31,8 +32,7 @@ impl Input<'_> {
         };
         let role = if pool.is_control_plane() { "manager" } else { "worker" };
         let architecture = json!(pool.architecture.map(|it| json!({"BootService": {"Architecture": it}})));
-        let [of_cluster, of_pool] =
-            pool.node.each_ref().map(|node| json!(node.is_object().then(|| json!({"BootService": node}))));
+        let node = node::flavor_patch(pool, self.cluster.is_kubernetes());
         // The generated parts are applied as patches too, which drops their null fields.
         let patches = [
             &self.orchestrator_properties(pool),
@@ -41,8 +41,7 @@ impl Input<'_> {
             provider_patch,
             &architecture,
             &self.written_add_ons(pool),
-            &of_cluster,
-            &of_pool,
+            &node,
             &self.cluster.flavor,
             &pool.flavor,
         ];
@@ -91,7 +90,11 @@ impl Input<'_> {
     fn built_in_add_ons(&self, pool: &NodePool) -> Value {
         match &self.cluster.orchestrator {
             Orchestrator::Kubernetes { pod_subnet, has_cni: true, .. } if pool.is_control_plane() => {
-                let flannel = FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string());
+                let mut flannel = FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string());
+                if self.cluster.has_mesh() {
+                    // Flannel derives the pods' MTU from this device.
+                    flannel = flannel.replace("--iface=$(NODE_IP)", &format!("--iface={MESH_DEVICE}"));
+                }
                 let policies = self.cluster.is_hardened().then(|| json!({"Manifest": NETWORK_POLICIES}));
                 json!({"AddOns": {"flannel": {"Manifest": flannel}, "network-policies": policies}})
             }

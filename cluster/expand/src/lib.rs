@@ -16,6 +16,7 @@ mod error;
 mod flavor;
 mod input;
 pub mod manifests;
+pub mod node;
 mod patch;
 mod plain_text;
 pub mod plugin;

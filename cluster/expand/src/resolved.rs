@@ -70,6 +70,9 @@ pub fn has_known_layout(cluster: &Cluster) -> bool {
 ///
 /// `is_new` is the result of [`is_new`] before [`add_defaults`].
 pub fn select_layout(cluster: &mut Cluster, features: Features, is_new: bool) {
+    if is_new && features.hosts && cluster.wants_mesh() {
+        cluster.resolved.insert(Cluster::MESH.to_owned(), true.to_string());
+    }
     if is_new || cluster.asks_for_hardening || cluster.is_hardened() {
         harden(cluster, features);
     } else if cluster.pinned_release().is_some() {

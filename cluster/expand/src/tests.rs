@@ -124,3 +124,42 @@ fn the_date_changes_only_the_warnings() {
     assert_eq!(supported.documents, unsupported.documents);
     assert_eq!(unsupported.warnings.len(), supported.warnings.len() + 1);
 }
+
+#[test]
+fn the_node_settings_reach_the_flavor_of_each_pool() {
+    let node = "  Node:
+    Packages: [jq]
+    Kubelet: {maxPods: 50}
+    Registries: {docker.io: {Mirror: 'https://m.test'}, a.test: {Username: me, Password: 'secret://a'}}
+";
+    let pool = "{Size: 2, Node: {Packages: [git], Registries: {a.test: null}}}";
+    let text = FILE.replace("{Size: 2}", pool) + node;
+    let control_plane = control_plane_flavor(&text);
+    assert_eq!(control_plane["Kubeadm"]["KubeletConfiguration"]["maxPods"], 50);
+    assert_eq!(control_plane["Install"]["RegistryLogins"]["a.test"]["Password"], "secret://a");
+    let worker = &groups(&text)[1]["Flavor"]["Properties"][1]["Properties"];
+    assert_eq!(worker["BootService"]["Packages"], json!(["git", "jq"]));
+    assert_eq!(worker["Install"], json!({"RegistryMirrors": {"docker.io": "https://m.test"}}));
+}
+
+#[test]
+fn a_swarm_takes_only_a_mirror_of_docker_hub() {
+    let swarm = FILE.replace("Kubernetes: {Version: 1.34.3}", "Swarm: {}");
+    let with_node = |node: &str| format!("{swarm}  Node: {node}\n");
+    let text = with_node("{Docker: {debug: true}, Registries: {docker.io: {Mirror: 'https://m.test'}}}");
+    let expected = json!({"debug": true, "registry-mirrors": ["https://m.test"]});
+    assert_eq!(control_plane_flavor(&text)["Engine"]["Config"], expected);
+    for node in [
+        "{Kubelet: {maxPods: 50}}",
+        "{Registries: {a.test: {Mirror: 'https://m.test'}}}",
+        "{Registries: {docker.io: {Username: me, Password: 'secret://a'}}}",
+    ] {
+        assert!(draft::read("f", with_node(node).as_bytes(), Yaml::Unsaid).is_err(), "{node}");
+    }
+}
+
+#[test]
+fn flannel_uses_the_mesh() {
+    let flavor = control_plane_flavor(&format!("{FILE}options: {{Resolved: {{Mesh: 'true'}}}}"));
+    assert!(flavor["AddOns"]["flannel"]["Manifest"].as_str().unwrap().contains("--iface=ikmesh"));
+}

@@ -68,7 +68,6 @@ async fn update_host_firewall(file: &ClusterFile, control_plane: &[Description])
     // The paths of the keys are relative to the file.
     applied.cluster.provider.files = file.cluster.provider.files.clone();
     applied.path = file.path.clone();
-    host_firewall::mark_pending(&session.client).await?;
     // One dead machine must not keep the operator from logging in.
     if let Err(failure) =
         host_firewall::update(&applied, &[&applied.cluster.control_plane], &session.client).await

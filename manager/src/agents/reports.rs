@@ -1,16 +1,19 @@
-//! The latest report of each agent. Agents repeat their reports to a new leader.
+//! The latest report of each agent, and what this leader has permitted. Agents repeat their reports to a new leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use api::proto::{ComponentUpdate, OperatingSystem};
 use model::InstanceRef;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// An agent calls at least every 15 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The permissions of a silent agent are forgotten after this long.
+const PERMIT_MEMORY: Duration = Duration::from_hours(24);
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct AgentReport {
     /// The digest of the steps that the machine has.
     pub(crate) applied: String,
@@ -20,6 +23,21 @@ pub(crate) struct AgentReport {
     pub(crate) failure: String,
     /// The attempt that has failed.
     pub(crate) attempt: u64,
+    /// The digest of the machine's components.
+    pub(crate) components: String,
+    pub(crate) update: ComponentUpdate,
+    pub(crate) network_failure: String,
+    pub(crate) system: Option<OperatingSystem>,
+}
+
+/// The IDs of the disruptive work that an agent may do. Each counts only while the member's mark in the state has the same ID.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct Permits {
+    pub(crate) install: u64,
+    /// With the time of the permission.
+    pub(crate) reboot: Option<(u64, Instant)>,
+    /// This disrupts nothing, and has no mark.
+    pub(crate) patch: u64,
 }
 
 #[derive(Default)]
@@ -28,6 +46,8 @@ struct Term {
     swept: Option<Instant>,
     reports: BTreeMap<InstanceRef, (Instant, AgentReport)>,
     failed_updates: BTreeSet<InstanceRef>,
+    /// With the time of the latest permission or report.
+    permits: BTreeMap<InstanceRef, (Instant, Permits)>,
 }
 
 #[derive(Default)]
@@ -35,6 +55,8 @@ pub(crate) struct AgentReports {
     term: Mutex<Term>,
     /// Wakes its waiters when a report differs from the agent's previous one.
     pub(crate) changed: Notify,
+    /// Wakes its waiters when an agent gets a permission.
+    pub(crate) permitted: Notify,
 }
 
 impl AgentReports {
@@ -46,9 +68,13 @@ impl AgentReports {
         let mut term = self.term.lock();
         if term.swept.is_none_or(|at| at.elapsed() > SILENCE_TIMEOUT) {
             term.swept = Some(Instant::now());
-            let Term { reports, failed_updates, .. } = &mut *term;
+            let Term { reports, failed_updates, permits, .. } = &mut *term;
             reports.retain(|_, (at, _)| at.elapsed() < SILENCE_TIMEOUT);
             failed_updates.retain(|member| reports.contains_key(member));
+            permits.retain(|_, (at, _)| at.elapsed() < PERMIT_MEMORY);
+        }
+        if let Some((heard, _)) = term.permits.get_mut(member) {
+            *heard = Instant::now();
         }
         let previous = term.reports.insert(member.clone(), (Instant::now(), report.clone()));
         if previous.is_none_or(|(_, previous)| previous != report) {
@@ -69,6 +95,34 @@ impl AgentReports {
     pub(crate) fn is_silent(&self, member: &InstanceRef) -> bool {
         let has_waited = self.term.lock().began.is_some_and(|at| at.elapsed() >= SILENCE_TIMEOUT);
         has_waited && self.get(member).is_none()
+    }
+
+    pub(crate) fn permits(&self, member: &InstanceRef) -> Permits {
+        self.term.lock().permits.get(member).map(|(_, it)| *it).unwrap_or_default()
+    }
+
+    /// For how long an agent with a permission has not called.
+    pub(crate) fn silence(&self, member: &InstanceRef) -> Duration {
+        self.term.lock().permits.get(member).map(|(at, _)| at.elapsed()).unwrap_or_default()
+    }
+
+    pub(crate) fn permit(&self, member: &InstanceRef, change: impl FnOnce(&mut Permits)) {
+        let mut term = self.term.lock();
+        let before = term.permits.get(member).map(|(_, it)| *it).unwrap_or_default();
+        let mut permits = before;
+        change(&mut permits);
+        term.permits.insert(member.clone(), (Instant::now(), permits));
+        if permits != before {
+            self.permitted.notify_waiters();
+        }
+    }
+
+    /// The members whose machines have this host name.
+    pub(crate) fn with_hostname(&self, name: &str) -> Vec<InstanceRef> {
+        let has_name = |it: &OperatingSystem| it.hostname.eq_ignore_ascii_case(name);
+        let term = self.term.lock();
+        let named = term.reports.iter().filter(|(_, (_, it))| it.system.as_ref().is_some_and(has_name));
+        named.map(|(member, _)| member.clone()).collect()
     }
 
     pub(crate) fn set_failed_update(&self, member: &InstanceRef, has_failed: bool) {

@@ -1,21 +1,44 @@
 //! The steps of recently used templates, so that all agents of a group share one call of the flavor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::access::TokenId;
 use model::{Opaque, Part, PluginName};
 use parking_lot::Mutex;
-use spi::steps::Step;
+use spi::steps::{Step, components_digest, digest};
 use tokio::sync::OnceCell;
 
 /// An upgraded flavor may have other steps for the same properties.
 const LIFETIME: Duration = Duration::from_secs(60);
 
+#[derive(Default)]
 pub(crate) struct Steps {
     pub(crate) list: Vec<Step>,
     pub(crate) digest: String,
+    /// The digest of the components among them.
+    pub(crate) components: String,
+    /// `BootService.Environment`.
+    pub(crate) environment: BTreeMap<String, String>,
+    /// The flavor's scripts for regular upkeep, once an agent has needed them.
+    pub(crate) upkeep: OnceCell<Vec<String>>,
+}
+
+impl Steps {
+    pub(crate) fn new(list: Vec<Step>, environment: BTreeMap<String, String>) -> Self {
+        Self {
+            digest: digest(&list),
+            components: components_digest(&list),
+            list,
+            environment,
+            upkeep: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn component_names(&self) -> BTreeSet<&str> {
+        self.list.iter().filter(|it| it.component_state().is_some()).map(|it| it.name.as_str()).collect()
+    }
 }
 
 type Cell = Arc<OnceCell<Arc<Steps>>>;

@@ -1,7 +1,8 @@
-//! `kind: cluster`: reports the state of the cluster's groups, schedules its backups and renewals, and sends its notifications.
+//! `kind: cluster`: reports the state of the cluster's groups, schedules its backups, renewals and maintenance, and sends its notifications.
 
 mod alert;
 mod backups;
+mod maintenance;
 mod notifier;
 mod renewal;
 mod warnings;
@@ -17,6 +18,7 @@ use super::controller::{Controller, Preview, Proposal};
 use super::status::{Item, Progress, Status, counted};
 use crate::world::World;
 use backups::{BackupSchedule, BackupStatus};
+use maintenance::Maintenance;
 use notifier::Notifier;
 use renewal::Renewal;
 
@@ -26,8 +28,10 @@ pub(super) struct ClusterController {
     /// The control plane of a Kubernetes cluster.
     with_add_ons: Option<GroupId>,
     renewal: Renewal,
+    maintenance: Option<Maintenance>,
     kubernetes_version: Option<String>,
-    hardening: Option<warnings::Warning>,
+    /// The warnings that follow from the spec alone.
+    warnings: Vec<warnings::Warning>,
 }
 
 impl ClusterController {
@@ -38,7 +42,11 @@ impl ClusterController {
             with_add_ons: groups.first().filter(|_| cluster.is_kubernetes()).cloned(),
             renewal: Renewal::new(&cluster),
             kubernetes_version: cluster.kubernetes_version().map(str::to_owned),
-            hardening: warnings::of_hardening(&cluster),
+            maintenance: Maintenance::new(&cluster),
+            warnings: warnings::of_hardening(&cluster)
+                .into_iter()
+                .chain(warnings::of_plain_traffic(&cluster))
+                .collect(),
             backups: backups.zip(groups.into_iter().next()).map(|(it, group)| BackupSchedule::new(it, group)),
             notifiers: notifications.into_iter().map(|(name, it)| Notifier::new(name, it)).collect(),
         }
@@ -100,6 +108,12 @@ impl<W: World> Controller<W> for ClusterController {
                 all.insert("max-age".to_owned(), Some(problem));
             }
         }
+        if let Some(problem) = self.maintenance.as_mut().and_then(|it| it.advance(context)) {
+            status.troubles.push(("MaintenanceHeld", problem.clone()));
+            if let Some(all) = &mut problems {
+                all.insert("maintenance".to_owned(), Some(problem));
+            }
+        }
         match self.backups.as_mut().map(|it| it.advance(context)) {
             None => {}
             Some(BackupStatus::Current(name)) => status.totals += &format!("; last backup {name}"),
@@ -118,7 +132,7 @@ impl<W: World> Controller<W> for ClusterController {
         let spec = self.backups.as_ref().map(BackupSchedule::spec);
         status.troubles.extend(warnings::of_backups(spec, &context.state, context.now()));
         status.troubles.extend(warnings::of_clock(context.now(), context.wall_time()));
-        status.troubles.extend(self.hardening.clone());
+        status.troubles.extend(self.warnings.clone());
         let version = self.kubernetes_version.as_ref();
         status.troubles.extend(version.and_then(|it| warnings::of_version(it, context.wall_time())));
         Ok(status)

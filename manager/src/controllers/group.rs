@@ -5,6 +5,7 @@
 
 mod balancers;
 mod blocked;
+mod disruption;
 mod holds;
 mod interruptions;
 mod lost;
@@ -23,6 +24,7 @@ use model::answer::Admission;
 use model::limits::{HEALTH_EVERY, LARGEST_BATCH};
 use model::observed::{HealthSample, Observed, Refusals, Scope, View};
 use model::plan::Wait;
+use model::remediation::Effect;
 use model::report::{Fact, Report};
 use model::spec::HealthGate;
 use model::state::{Lifecycle, Occupied, TemplateRecord};
@@ -98,6 +100,8 @@ pub(super) struct Reconciler<W> {
     comparing: BTreeSet<(Revision, Revision)>,
     /// Members whose flavor has brought them to this template, and has still to call them healthy.
     brought: BTreeMap<InstanceRef, Revision>,
+    /// The member whose agent has downloaded its update, so that it leaves its load balancers.
+    prepared_update: Option<InstanceRef>,
     /// The revision that the plugins were asked about last, and when.
     validated: (Revision, Timestamp),
     /// When the present round of asking everybody at rest began.
@@ -137,8 +141,10 @@ enum Completion {
     /// How an instance is, and what held its slot when that was asked.
     Health(InstanceRef, Option<Holder>, crate::world::Verdict),
     Tended(InstanceRef, Revision, Upkeep, Result<(), String>),
-    /// Whether members of the first template can be brought to the second one.
-    Compared(Revision, Revision, Result<bool, String>),
+    /// How far the member's update to this template has come, for which it is drained.
+    Disrupted(InstanceRef, Revision, Result<disruption::Progress, String>),
+    /// How members of the first template get the second one.
+    Compared(Revision, Revision, Result<Effect, String>),
     Validated(model::Revision, Vec<Rejection>),
     /// The review of the group with this target template.
     Reviewed(Revision, Result<Option<spi::Review>, String>),
@@ -181,6 +187,7 @@ impl<W: World> Reconciler<W> {
             inspections: Default::default(),
             comparing: BTreeSet::new(),
             brought: BTreeMap::new(),
+            prepared_update: None,
             validated: (Revision(0), Timestamp(0)),
             round_began: Timestamp(0),
             unanswered_round: None,
@@ -210,6 +217,9 @@ impl<W: World> Reconciler<W> {
             let outcomes: Vec<_> = self.outcomes.drain(..self.outcomes.len().min(LARGEST_BATCH)).collect();
             let (recorded, group) = (group.clone(), self.with_outcomes(&published, group, &outcomes, now));
             let plan = plan(&group, &self.observed, now);
+            if plan.waits.iter().any(|it| matches!(it, Wait::Turn { .. })) {
+                self.observed.held_at = now;
+            }
             self.start_side_work(&plan, &group, now);
             let remarks = self.remarks.drain(..self.remarks.len().min(LARGEST_BATCH));
             let mut report =
@@ -295,7 +305,8 @@ impl<W: World> Reconciler<W> {
         self.observed.not_compared.retain(|(_, to), _| *to == group.target);
         let is_updating = |it: &InstanceRef| group.care.mark(it).is_updating();
         self.observed.update_called.retain(|it, _| is_updating(it));
-        self.brought.retain(|it, _| is_updating(it));
+        self.brought.retain(|it, _| is_updating(it) && !group.is_update_superseded(it, now));
+        self.prepared_update.take_if(|it| !is_updating(it));
         self.observed.restarting.take_if(|it| {
             !self.tending.contains(it) && !self.remarks.contains(&Fact::Restarted { instance: it.clone() })
         });
@@ -472,6 +483,7 @@ impl<W: World> Reconciler<W> {
                     | Fact::Drained { .. }
                     | Fact::Activated { .. }
                     | Fact::Updated { .. }
+                    | Fact::UpdateUndone { .. }
                     | Fact::OutOfSight
             )
         };

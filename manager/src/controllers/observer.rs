@@ -446,7 +446,12 @@ mod tests {
             Err("not asked here".into())
         }
 
-        async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
+        async fn can_update(
+            &self,
+            _: &model::GroupId,
+            _: &Part,
+            _: &Part,
+        ) -> Result<model::remediation::Effect, String> {
             Err("not asked here".into())
         }
 

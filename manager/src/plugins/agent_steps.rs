@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use model::objects::cluster::{Cluster, is_cluster};
 use model::problem::excerpt;
+use model::remediation::Effect;
 use model::state::TemplateRecord;
 use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, Revision, State};
 use spi::boot::{BootService, without_live_settings};
@@ -14,8 +15,14 @@ use super::{Plugins, no_flavor};
 use crate::agents::step_cache::Steps;
 
 /// An update waits this long for the agent before it shows why it waits. It is then repeated.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// An assignment waits no longer for the scripts of its upkeep.
+const UPKEEP_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENT_AGENT_REMEDY: &str = "check `systemctl status infrakit-agent` on the machine; `infrakit cluster upgrade FILE` installs or repairs the agents of a cluster";
+
+pub(super) fn silent_agent() -> String {
+    format!("its agent does not contact the managers; {SILENT_AGENT_REMEDY}")
+}
 
 /// Whether the members that are created from this flavor get the agent.
 pub(super) fn has_agent(state: &State, group: &GroupId, flavor: &Part) -> bool {
@@ -30,7 +37,12 @@ pub(super) fn has_agent(state: &State, group: &GroupId, flavor: &Part) -> bool {
 
 /// Changes when an operator resumes the rollout, so that the member's agent tries a failed step again.
 pub(crate) fn attempt_of(group: &GroupState, member: &InstanceRef) -> u64 {
-    if group.care.mark(member).is_updating() { group.rollout.since.0 } else { 0 }
+    let mark = group.care.mark(member);
+    match mark.disruptive_update() {
+        Some(update) => update.since.0,
+        None if mark.is_updating() => group.rollout.since.0,
+        None => 0,
+    }
 }
 
 fn has_admin_user(properties: &Opaque) -> Result<bool, Error> {
@@ -43,12 +55,25 @@ impl Plugins {
         let properties = self.properties(flavor)?;
         let cell = self.steps.entry(flavor, &properties);
         let fetch = async {
-            let mut list = BootService::of(&properties)?.unwrap_or_default().steps(&flavor.properties);
+            let settings = BootService::of(&properties)?.unwrap_or_default();
+            let mut list = settings.steps(&flavor.properties);
             let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             list.extend(session.client.flavors(flavor.plugin.subtype()).steps(&properties).await?);
-            Ok::<_, Error>(Arc::new(Steps { digest: spi::steps::digest(&list), list }))
+            Ok::<_, Error>(Arc::new(Steps::new(list, settings.environment)))
         };
         cell.get_or_try_init(|| fetch).await.cloned().map_err(|error| self.redact_error(error))
+    }
+
+    /// Without an answer from the flavor, the agents skip their upkeep this time.
+    pub(crate) async fn upkeep_of(&self, flavor: &Part, steps: &Steps) -> Vec<String> {
+        let fetch = async {
+            let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
+            session.client.flavors(flavor.plugin.subtype()).upkeep(&self.properties(flavor)?).await
+        };
+        let fetch = async {
+            tokio::time::timeout(UPKEEP_TIMEOUT, fetch).await.ok().and_then(Result::ok).unwrap_or_default()
+        };
+        steps.upkeep.get_or_init(|| fetch).await.clone()
     }
 
     pub(super) async fn changes_in_place(
@@ -56,18 +81,38 @@ impl Plugins {
         group: &GroupId,
         from: &Part,
         to: &Part,
-    ) -> Result<bool, Error> {
+    ) -> Result<Effect, Error> {
         let session = self.plugin(&to.plugin, interface::FLAVOR).await?;
         let flavor = session.client.flavors(to.plugin.subtype());
         let old = self.properties(from)?;
         let new = self.properties(to)?;
         if !has_agent(&self.state(), group, from) {
-            return Ok(flavor.can_update(&old, &new).await?
-                && flavor.steps(&old).await? == flavor.steps(&new).await?);
+            let is_live = flavor.can_update(&old, &new).await?
+                && flavor.steps(&old).await? == flavor.steps(&new).await?;
+            return Ok(if is_live { Effect::Live } else { Effect::Replace });
         }
         // The user data creates that user, and only if there is a key.
-        Ok(has_admin_user(&old)? == has_admin_user(&new)?
-            && flavor.can_update(&without_live_settings(&old), &without_live_settings(&new)).await?)
+        if has_admin_user(&old)? != has_admin_user(&new)?
+            || !flavor.can_update(&without_live_settings(&old), &without_live_settings(&new)).await?
+        {
+            return Ok(Effect::Replace);
+        }
+        let (old, new) = (self.steps_of(from).await?, self.steps_of(to).await?);
+        Ok(if old.components == new.components {
+            Effect::Live
+        } else if old.component_names() == new.component_names() {
+            Effect::Drain
+        } else {
+            Effect::Replace
+        })
+    }
+
+    pub(super) fn has_agent_on(&self, member: &InstanceRef) -> bool {
+        let state = self.state();
+        state.groups.values().any(|group| {
+            let flavor = group.occupied(member).map(|it| &group.template_of(it.template).template.flavor);
+            flavor.is_some_and(|it| has_agent(&state, &group.spec.id, it))
+        })
     }
 
     /// Whether a member may have other steps than these. A change that affects no step, such as that of an add-on, needs no agent.
@@ -115,7 +160,7 @@ impl Plugins {
                     return Err(Error::new(Class::Conflict, report.failure));
                 }
                 Some(_) => "its agent has not applied the change yet".to_owned(),
-                None => format!("its agent does not contact the managers; {SILENT_AGENT_REMEDY}"),
+                None => silent_agent(),
             };
             if tokio::time::timeout_at(deadline, changed).await.is_err() {
                 return Err(Error::new(Class::Unavailable, why));
@@ -142,10 +187,25 @@ impl Plugins {
             );
             findings.push(Finding::bad(what, SILENT_AGENT_REMEDY));
         }
+        let is_mixed = |member: &&&InstanceRef| {
+            !group.care.mark(member).is_updating()
+                && self.agents.get(member).is_some_and(|it| it.components == spi::steps::MIXED_COMPONENTS)
+        };
+        findings.extend(members.iter().filter(is_mixed).map(|member| {
+            let what = format!(
+                "member {} may have parts of two releases, because the rollback of its update has failed",
+                member.id
+            );
+            Finding::bad(
+                what,
+                format!("apply the update again, or run `infrakit instance replace {}`", member.id),
+            )
+        }));
         findings.extend(members.iter().find_map(|member| {
-            let report = self.agents.get(member).filter(|report| !report.failed.is_empty())?;
+            let report = self.agents.get(member)?;
+            let failure = [report.failure, report.network_failure].into_iter().find(|it| !it.is_empty())?;
             let remedy = "correct the setting or the machine; the agent tries again every five minutes";
-            Some(Finding::bad(format!("member {}: {}", member.id, report.failure), remedy))
+            Some(Finding::bad(format!("member {}: {failure}", member.id), remedy))
         }));
         findings
     }

@@ -3,7 +3,8 @@
 use api::{Fingerprint, JoinToken};
 use model::access::Secret;
 use model::boot::BootChange;
-use model::objects::cluster::{Cluster, is_cluster};
+use model::objects::cluster::{Cluster, MESH_SECRET, is_cluster};
+use model::secret::SecretName;
 use model::{Change, GroupId, State, Template};
 use spi::boot::{BootData, BootService};
 use spi::{Class, Error, InstanceSpec};
@@ -28,10 +29,13 @@ impl Plugins {
             ));
         }
         if self.state().level < 5
-            && (settings.agent || !settings.files.is_empty() || !settings.sysctls.is_empty())
+            && (settings.agent
+                || !settings.files.is_empty()
+                || !settings.sysctls.is_empty()
+                || !settings.packages.is_empty())
         {
             return Err(Error::invalid(
-                "BootService: Agent, Files and Sysctls need infrakit 0.6.0 on every manager; `infrakit manager ls` shows their versions",
+                "BootService: Agent, Files, Sysctls and Packages need infrakit 0.6.0 on every manager; `infrakit manager ls` shows their versions",
             ));
         }
         let program = settings.architecture.map(programs::find).transpose();
@@ -62,10 +66,25 @@ impl Plugins {
             data.steps = self.steps_of(&template.flavor).await?.list.clone();
             let subject = AgentSubject::for_new_machine(&seat, state.time + token_lifetime(work));
             data.agent = Some(subject.credential(&state));
+            data.has_mesh =
+                state.cluster_with([&work.group]).is_some_and(|it| it.read(Cluster::read).has_mesh());
+        }
+        if data.has_mesh {
+            self.store_mesh_secret(work).await?;
         }
         host_key::assign(&state, &seat, spec, &mut data)?;
         let change = BootChange::Issue { seat, lasts: token_lifetime(work), data: encode(&data)? };
         store_token(work, &state, Change::Boot { token: token.id(), change }).await
+    }
+
+    async fn store_mesh_secret(&self, work: &Work) -> Result<(), Error> {
+        let _only_one = self.mesh_secret.lock().await;
+        let (state, name) = (self.state(), SecretName::new(MESH_SECRET));
+        if state.secrets.contains_key(&name) {
+            return Ok(());
+        }
+        let value = Secret::new(data_encoding::HEXLOWER.encode(&rand::random::<[u8; 32]>()).into_bytes());
+        store_token(work, &state, Change::SetSecret { name, value }).await
     }
 }
 

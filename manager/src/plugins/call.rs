@@ -209,6 +209,9 @@ impl Plugins {
             if work.has_volumes {
                 Arc::make_mut(&mut seen).tags.insert(tags::HAS_VOLUMES.to_owned(), "true".to_owned());
             }
+            if work.is_replaced && work.is_empty {
+                Arc::make_mut(&mut seen).tags.insert(tags::PASSES_LABELS.to_owned(), "true".to_owned());
+            }
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
                 work.notes.has_failed_drain.store(true, Ordering::Relaxed);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{Code, proto as pb};
 use model::problem::excerpt;
+use model::remediation::Effect;
 use model::tags::{self, Tags};
 use model::{Allocation, Generation, GroupSpec, Slot};
 use spi::boot::BootService;
@@ -93,7 +94,10 @@ impl Plugins {
         }
         !stored.has_instance_of(&spec.template)
             || stored.flavor.plugin != spec.template.flavor.plugin
-            || self.can_update(&spec.id, &stored.flavor, &spec.template.flavor).await != Ok(true)
+            || !self
+                .can_update(&spec.id, &stored.flavor, &spec.template.flavor)
+                .await
+                .is_ok_and(|it| it != Effect::Replace)
     }
 
     /// For `infrakit doctor`: repeats the checks of a commit for a group with `BootService`, because images and credentials expire.

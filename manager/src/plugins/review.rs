@@ -48,6 +48,21 @@ impl Plugins {
         Ok(review)
     }
 
+    /// What the flavor says about giving this spec to the running members. The spec's validation reports a flavor that fails.
+    pub(crate) async fn change_warnings(&self, spec: &GroupSpec) -> Vec<String> {
+        let part = &spec.template.flavor;
+        let is_changed = self.state().group(&spec.id).is_some_and(|it| it.spec.template.flavor != *part);
+        if !is_changed || super::no_flavor::is_none(part) {
+            return Vec::new();
+        }
+        let ask = async {
+            let session = self.plugin(&part.plugin, interface::FLAVOR).await?;
+            let flavor = self.flavor(&session, part, Purpose::reading(spec.id.as_str(), &[])).await;
+            flavor.warnings(&self.properties(part)?).await
+        };
+        ask.await.unwrap_or_default().iter().map(|it| self.redact(it)).collect()
+    }
+
     pub(super) async fn read_volumes(
         &self,
         group: &GroupId,

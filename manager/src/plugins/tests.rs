@@ -206,6 +206,7 @@ impl Stage {
             refused_for: std::time::Duration::ZERO,
             must_drain: false,
             has_volumes: false,
+            is_empty: false,
             group_ends: false,
             is_replaced,
             previous: None,

@@ -1,17 +1,23 @@
 //! The calls of the agents on the members. They write nothing to the log.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use api::proto::agent_assignment::Mode;
 use api::proto::agents_server::Agents;
 use api::{Code, Error, proto as pb};
+use model::objects::cluster::Cluster;
 use model::problem::excerpt;
-use model::{GroupId, GroupState, InstanceRef, Part, State};
+use model::remediation::Asked;
+use model::{GroupId, GroupState, InstanceRef, Revision, State};
 use raft::Published;
 use tonic::{Request, Response};
 
 use super::answers::no_group;
 use super::{Answered, Service, principal};
+use crate::agents::network;
 use crate::agents::reports::AgentReport;
+use crate::agents::step_cache::Steps;
 use crate::agents::subject::AgentSubject;
 use crate::plugins::agent_steps::attempt_of;
 use crate::world::World;
@@ -19,8 +25,8 @@ use crate::world::World;
 /// This is shorter than a client's deadline, and than the idle timeout of an anonymous connection.
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_FAILURE_CHARS: usize = 1000;
-/// The length of a digest of steps.
-const MAX_DIGEST_CHARS: usize = 64;
+/// The length of a digest of steps, and the limit of a host name in Linux.
+const MAX_NAME_CHARS: usize = 64;
 
 #[tonic::async_trait]
 impl Agents for Service {
@@ -29,14 +35,7 @@ impl Agents for Service {
         let state = self.replica.published().state;
         let subject = AgentSubject::verify(&state, &report.subject, &report.token);
         let (_, member) = subject.and_then(|it| it.member(&state, self.clock.now())).ok_or_else(refusal)?;
-        let start = |text: &str, length: usize| String::from_iter(text.chars().take(length));
-        let stored = AgentReport {
-            applied: start(&report.applied, MAX_DIGEST_CHARS),
-            failed: start(&report.failed, MAX_DIGEST_CHARS),
-            failure: start(&self.world.redacted(&report.failure), MAX_FAILURE_CHARS),
-            attempt: report.attempt,
-        };
-        self.world.agents.insert(&member, stored);
+        self.world.agents.insert(&member, self.bounded(&report));
         let mut role = self.role.clone();
         role.mark_unchanged();
         tokio::select! {
@@ -81,38 +80,104 @@ fn without_steps(published: &Published, member: &InstanceRef) -> pb::AgentAssign
     }
 }
 
-/// The flavor whose steps the agent gets, or `None` if its machine should stay as it is.
-fn flavor_for<'a>(
-    group: &'a GroupState,
+/// The template whose steps the agent gets, or `None` if its machine should stay as it is.
+fn template_for(
+    group: &GroupState,
     member: &InstanceRef,
     report: &pb::AgentReport,
     lineage: u32,
-) -> Option<&'a Part> {
+) -> Option<Revision> {
     let template = group.occupied(member)?.template;
     // After a restore, the member has the backup's template, which may be older than the machine's steps and have removed keys.
     if report.lineage < lineage && template != group.target && !report.applied.is_empty() {
         return None;
     }
-    // An agent removes only what it has applied itself. So an agent that is installed during an update first gets the old steps.
-    let is_behind = report.applied.is_empty() && group.care.mark(member).is_updating();
-    let stable = group.rollout.stable_template.and_then(|revision| group.templates.get(&revision));
-    Some(&stable.filter(|_| is_behind).or(group.templates.get(&template))?.template.flavor)
+    // An agent changes only what it has recorded itself. So an agent that is installed during an update first gets the old steps.
+    let mark = group.care.mark(member);
+    let is_behind = (report.applied.is_empty() || report.components.is_empty()) && mark.is_updating();
+    let earlier = mark.disruptive_update().map(|it| it.from).or(group.rollout.stable_template);
+    Some(earlier.filter(|it| is_behind && group.templates.contains_key(it)).unwrap_or(template))
 }
 
 /// Whether a change of the state leaves the member's assignment as it is. It runs for every agent at every change, so it must be cheap.
 fn is_unaffected(old: &State, new: &State, group: &GroupId, member: &InstanceRef) -> bool {
     let template = |state: &State| {
         let group = state.group(group)?;
-        Some((group.occupied(member)?.template, group.target, attempt_of(group, member)))
+        let restart = group.care.mark(member).restart_ordered;
+        Some((group.occupied(member)?.template, group.target, attempt_of(group, member), restart))
     };
     let rotation = |state: &State| state.authorities.as_ref().map(|it| it.changed);
     template(old) == template(new)
         && rotation(old) == rotation(new)
         && old.secrets.ptr_eq(&new.secrets)
         && old.managers.ptr_eq(&new.managers)
+        && (old.objects.ptr_eq(&new.objects) || old.cluster_with([group]) == new.cluster_with([group]))
 }
 
 impl Service {
+    /// The report with texts of a limited length, and without secrets.
+    fn bounded(&self, report: &pb::AgentReport) -> AgentReport {
+        let name = |text: &str| String::from_iter(text.chars().take(MAX_NAME_CHARS));
+        let failure =
+            |text: &str| String::from_iter(self.world.redacted(text).chars().take(MAX_FAILURE_CHARS));
+        let update = report.update.clone().unwrap_or_default();
+        AgentReport {
+            applied: name(&report.applied),
+            failed: name(&report.failed),
+            failure: failure(&report.failure),
+            attempt: report.attempt,
+            components: name(&report.components),
+            update: pb::ComponentUpdate { failure: failure(&update.failure), ..update },
+            network_failure: failure(&report.network_failure),
+            system: report.system.clone().map(|it| pb::OperatingSystem {
+                hostname: name(&it.hostname),
+                patch_failure: failure(&it.patch_failure),
+                ..it
+            }),
+        }
+    }
+
+    /// The assignment without its `steps`, and those.
+    async fn assignment(
+        &self,
+        published: &Published,
+        group: &GroupState,
+        member: &InstanceRef,
+        report: &pb::AgentReport,
+    ) -> Result<(pb::AgentAssignment, Option<Arc<Steps>>), Error> {
+        let state = &published.state;
+        let (mark, permits) = (group.care.mark(member), self.world.agents.permits(member));
+        let mut assignment = without_steps(published, member);
+        assignment.attempt = attempt_of(group, member);
+        assignment.patch = permits.patch;
+        let reboot = mark.restart_ordered.filter(|_| mark.asked == Some(Asked::Restart)).map(|it| it.0);
+        assignment.reboot =
+            reboot.filter(|id| permits.reboot.is_some_and(|it| it.0 == *id)).unwrap_or_default();
+        let mut steps = None;
+        if let Some(revision) = template_for(group, member, report, state.lineages.now) {
+            let template = &group.template_of(revision).template;
+            let found = self.world.steps_of(&template.flavor).await.map_err(no_steps)?;
+            assignment.environment = found.environment.clone().into_iter().collect();
+            if report.version.is_empty() && !report.applied.is_empty() && !mark.is_disrupted() {
+                assignment.upkeep = self.world.upkeep_of(&template.flavor, &found).await;
+            }
+            steps = Some(found);
+            if let Some(update) = mark.disruptive_update().filter(|it| it.from != revision) {
+                let mode = if permits.install == update.since.0 { Mode::Install } else { Mode::Prepare };
+                assignment.set_mode(mode);
+            }
+            if let Some(cluster) = state.cluster_with([&group.spec.id]) {
+                let list = network::steps(state, &cluster.read(Cluster::read), template, member);
+                assignment.network = serde_json::json!(list).to_string();
+            }
+        }
+        let pb::AgentAssignment { tokens, managers, attempt, mode, network, patch, reboot, .. } = &assignment;
+        let digests = steps.as_ref().map(|it| (&it.digest, &it.components, &it.environment));
+        let parts = serde_json::json!([tokens, managers, attempt, mode, network, patch, reboot, digests]);
+        assignment.version = api::token_id(parts.to_string().as_bytes()).as_str().to_owned();
+        Ok((assignment, steps))
+    }
+
     /// Waits until the member's assignment differs from the one that its agent has.
     async fn next_assignment(
         &self,
@@ -121,6 +186,7 @@ impl Service {
     ) -> Result<pb::AgentAssignment, Error> {
         let mut states = self.replica.watch_state();
         loop {
+            let permitted = self.world.agents.permitted.notified();
             let published = states.borrow_and_update().clone();
             let (group, _) =
                 AgentSubject::of(member).member(&published.state, self.clock.now()).ok_or_else(refusal)?;
@@ -128,16 +194,7 @@ impl Service {
             let is_current =
                 (published.state.lineages.now, published.index.0) >= (report.lineage, report.index);
             if is_current {
-                let steps = match flavor_for(group, member, report, published.state.lineages.now) {
-                    Some(flavor) => Some(self.world.steps_of(flavor).await.map_err(no_steps)?),
-                    None => None,
-                };
-                let mut assignment = without_steps(&published, member);
-                assignment.attempt = attempt_of(group, member);
-                let digest = steps.as_ref().map(|steps| &steps.digest);
-                let parts =
-                    serde_json::json!([assignment.tokens, assignment.managers, assignment.attempt, digest]);
-                assignment.version = api::token_id(parts.to_string().as_bytes()).as_str().to_owned();
+                let (mut assignment, steps) = self.assignment(&published, group, member, report).await?;
                 if assignment.version != report.version {
                     assignment.steps =
                         steps.map(|steps| serde_json::json!(steps.list).to_string()).unwrap_or_default();
@@ -148,8 +205,12 @@ impl Service {
                 true => !is_unaffected(&published.state, &new.state, &group.spec.id, member),
                 false => new.index != published.index,
             };
-            if states.wait_for(is_relevant).await.is_err() {
-                return Err(Error::new(Code::Unavailable, "the manager is stopping"));
+            let has_changed = async { states.wait_for(is_relevant).await.is_ok() };
+            tokio::select! {
+                () = permitted => {}
+                has_changed = has_changed => if !has_changed {
+                    return Err(Error::new(Code::Unavailable, "the manager is stopping"));
+                },
             }
         }
     }

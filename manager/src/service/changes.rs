@@ -4,6 +4,7 @@
 
 mod cluster_checks;
 pub(super) mod documents;
+mod effects;
 mod entry;
 mod expansion;
 pub(super) mod forecast;

@@ -13,6 +13,10 @@ use tonic::{Request, Response};
 use super::answers::is_done;
 use super::volumes::Losses;
 use super::{Answered, Service, principal, role};
+use crate::world::World;
+
+/// The Kubernetes flavor's tag with the name of the instance's node.
+const NODE_TAG: &str = "infrakit.kubernetes.node";
 
 #[tonic::async_trait]
 impl Members for Service {
@@ -23,14 +27,14 @@ impl Members for Service {
 
     async fn describe(&self, request: Request<pb::DescribeMemberRequest>) -> Answered<pb::Instance> {
         let state = self.read().await?.state;
-        let (group, instance) = find(&state, "", &request.get_ref().member)?;
+        let (group, instance) = self.find(&state, "", &request.get_ref().member)?;
         Ok(Response::new(self.describe_member(&group, &instance, role(&request)).await?))
     }
 
     async fn logs(&self, request: Request<pb::LogsRequest>) -> Answered<pb::LogsReply> {
         let request = request.into_inner();
         let state = self.read().await?.state;
-        let (_, instance) = find(&state, "", &request.member)?;
+        let (_, instance) = self.find(&state, "", &request.member)?;
         Ok(Response::new(self.member_logs(&state, &instance, &request.cursor).await?))
     }
 
@@ -47,7 +51,7 @@ impl Members for Service {
         let request = request.into_inner();
         let id = api::request_id(&request.request_id)?;
         let state = self.read().await?.state;
-        let (group, instance) = find(&state, "", &request.member)?;
+        let (group, instance) = self.find(&state, "", &request.member)?;
         let recorded = Vec::from_iter(state.groups[&group].volumes.on(&instance).map(|(name, _)| name));
         let unknown = request.names.iter().find(|it| !recorded.contains(&it.as_str()));
         if let Some(name) = unknown.filter(|_| is_done(&state, id).is_ok_and(|is_done| !is_done)) {
@@ -69,7 +73,7 @@ impl Service {
         let state = self.read().await?.state;
         // When a request is repeated, the member may be gone, or its slot may have another instance.
         if is_done(&state, id)? {
-            let group = match find(&state, &request.group, &request.member) {
+            let group = match self.find(&state, &request.group, &request.member) {
                 Ok((group, _)) => Some(group),
                 Err(_) => request
                     .member
@@ -80,7 +84,7 @@ impl Service {
             let group = group.map(|it| it.to_string()).unwrap_or_default();
             return Ok(Response::new(pb::Member { group, slot: String::new(), instance: request.member }));
         }
-        let (group, instance) = find(&state, &request.group, &request.member)?;
+        let (group, instance) = self.find(&state, &request.group, &request.member)?;
         if order == Order::ConfirmLoss {
             self.check_data_missing(&group, &instance)?;
         }
@@ -150,8 +154,40 @@ impl Service {
         .remedy(format!("`infrakit why {group}` shows its state; nothing was changed")))
     }
 
+    /// Like [`find`], but `name` may also be the name of a host or of a node.
+    fn find(&self, state: &State, within: &str, name: &str) -> Result<(GroupId, InstanceRef), Error> {
+        let error = match find(state, within, name) {
+            Err(error) if error.code == Code::NotFound => error,
+            found => return found,
+        };
+        let by_agents = self.world.agents.with_hostname(name);
+        let mut found = Vec::new();
+        for (id, group) in state.groups.iter().filter(|(id, _)| within.is_empty() || id.as_str() == within) {
+            let assessment = self.assessments.of(id);
+            let is_node = |member: &InstanceRef| {
+                let seen = assessment.as_ref().and_then(|it| it.observed.seen(member));
+                seen.is_some_and(|it| it.description.unpack().tags.get(NODE_TAG).is_some_and(|it| it == name))
+            };
+            // An instance of the plugin `ssh` has the ID `HOST@CLAIM`.
+            let is_host =
+                |member: &InstanceRef| member.id.as_str().split_once('@').is_some_and(|it| it.0 == name);
+            let named = group.members().filter(|it| by_agents.contains(it) || is_host(it) || is_node(it));
+            found.extend(named.map(|member| (id.clone(), member.clone())));
+        }
+        if let [(_, one), (_, other), ..] = &found[..] {
+            let what = format!("`{name}` is the name of `{}` and of `{}`", one.id, other.id);
+            return Err(
+                Error::new(Code::Conflict, what).remedy("specify one of these IDs; nothing was changed")
+            );
+        }
+        found.pop().ok_or(error)
+    }
+
     /// A plugin that cannot do it would be asked for ever.
     fn can_restart(&self, group: &GroupId, instance: &InstanceRef) -> Result<(), Error> {
+        if self.world.patches(instance).is_some() {
+            return Ok(());
+        }
         let plugin = &instance.plugin;
         let assessment = self.assessments.of(group);
         let view = assessment.as_ref().and_then(|it| it.observed.views.get(plugin));
@@ -163,7 +199,7 @@ impl Service {
             return Ok(());
         }
         Err(Error::new(Code::Conflict, format!("plugin `{plugin}` cannot restart instances"))
-            .cause("the plugin does not implement Restart/0.1.0")
+            .cause("the plugin does not implement Restart/0.1.0, and no agent calls from the machine")
             .remedy("run `infrakit instance drain`, reboot the machine yourself, and run `infrakit instance activate`; nothing was changed"))
     }
 }
@@ -218,7 +254,7 @@ fn find(state: &State, within: &str, name: &str) -> Result<(GroupId, InstanceRef
     }
     let one = found.pop().ok_or_else(|| {
         Error::new(Code::NotFound, format!("no group has a member `{name}`"))
-            .remedy("specify GROUP/SLOT, or an instance ID that `infrakit describe` lists")
+            .remedy("specify GROUP/SLOT, a host name, or an instance ID that `infrakit describe` lists")
     })?;
     match found.first() {
         None => Ok(one),

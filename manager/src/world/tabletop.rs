@@ -551,7 +551,12 @@ impl World for Tabletop {
         Ok(())
     }
 
-    async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
+    async fn can_update(
+        &self,
+        _: &model::GroupId,
+        _: &Part,
+        _: &Part,
+    ) -> Result<model::remediation::Effect, String> {
         let (fate, takes) = self.record(question(CallKind::CanUpdate, None));
         tokio::time::sleep(takes).await;
         match fate {

@@ -11,13 +11,16 @@ impl Change {
         match self {
             Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
             Change::WithSecrets { .. } => 5,
+            Change::Member(it) if it.order == Order::Reboot => 5,
             Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,
             Change::DeclareObjects { objects, .. } if objects.iter().any(|it| !it.confirmed.is_empty()) => 5,
-            // An older manager would boot a hardened machine without its firewall.
+            // An older manager would boot a hardened machine without its firewall, and cannot read the newer fields.
             Change::DeclareObjects { objects, .. }
                 if objects
                     .iter()
-                    .any(|it| is_cluster(&it.spec.key) && it.spec.read(Cluster::read).is_hardened()) =>
+                    .filter(|it| is_cluster(&it.spec.key))
+                    .map(|it| it.spec.read(Cluster::read))
+                    .any(|it| it.is_hardened() || it.has_fields_of_level_5()) =>
             {
                 5
             }

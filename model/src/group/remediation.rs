@@ -4,7 +4,7 @@ use std::fmt;
 
 use imbl::OrdMap;
 
-use crate::ids::{InstanceRef, PluginName, Slot};
+use crate::ids::{InstanceRef, PluginName, Revision, Slot};
 use crate::limits::{MOST_PRESERVED, MOST_REMEDIES, REMEDIES_PAUSE, REMEDIES_WINDOW};
 use crate::time::{Millis, Timestamp};
 
@@ -45,6 +45,8 @@ pub struct Mark {
     pub needs_activation: bool,
     /// Since when a user keeps it drained with the orchestrator's own tools. Since feature level 5.
     pub maintenance: Option<Timestamp>,
+    /// When its pending restart was ordered. This identifies the restart to its agent. Since feature level 5.
+    pub restart_ordered: Option<Timestamp>,
 }
 
 /// A member that gets another template without another instance in its place.
@@ -54,6 +56,25 @@ pub struct InPlace {
     pub since: Timestamp,
     /// Its flavor has done it, and called it healthy after that.
     pub done: bool,
+    /// Set if the member is drained for the update: the template to which it returns if the update is undone. Since feature level 5.
+    pub from: Option<Revision>,
+}
+
+/// What a change of the template does to a running member, from the mildest to the most disruptive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// The member changes while it serves.
+    Live,
+    /// The member is drained, changes, and serves again.
+    Drain,
+    Replace,
+}
+
+/// An unfinished update for which a member is drained.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DisruptiveUpdate {
+    pub since: Timestamp,
+    pub from: Revision,
 }
 
 impl Mark {
@@ -70,6 +91,18 @@ impl Mark {
     /// Whether its flavor has still to bring it to its template.
     pub fn is_updating(&self) -> bool {
         self.updated.is_some_and(|it| !it.done)
+    }
+
+    pub fn disruptive_update(&self) -> Option<DisruptiveUpdate> {
+        let update = self.updated.filter(|it| !it.done)?;
+        Some(DisruptiveUpdate { since: update.since, from: update.from? })
+    }
+
+    /// Whether the member is being drained, restarted or updated with a drain, or is about to be.
+    pub fn is_disrupted(&self) -> bool {
+        matches!(self.asked, Some(Asked::Restart | Asked::Drain))
+            || self.needs_activation
+            || self.disruptive_update().is_some()
     }
 }
 

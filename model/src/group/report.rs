@@ -49,6 +49,11 @@ pub enum Fact {
     Returned { instance: InstanceRef },
     /// Its flavor is about to bring it to the target's template while it runs.
     Updating { slot: Slot, instance: InstanceRef },
+    /// The member is about to be drained, and then updated to the target's template. Since feature level 5.
+    DrainingForUpdate { slot: Slot, instance: InstanceRef },
+    /// The member has its earlier template again, and may have work. The message says why the update has failed, and is empty if the
+    /// update was withdrawn. Since feature level 5.
+    UpdateUndone { instance: InstanceRef, message: String },
     /// Its flavor has brought it to this template.
     Updated { instance: InstanceRef, template: Revision },
     /// Fresh listings no longer show it.
@@ -193,7 +198,7 @@ impl Report {
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         let fact = |fact: &Fact| match fact {
-            Fact::Returned { .. } => 5,
+            Fact::Returned { .. } | Fact::DrainingForUpdate { .. } | Fact::UpdateUndone { .. } => 5,
             Fact::DrainingForRestart { .. }
             | Fact::Abandoned { .. }
             | Fact::Rollout { finding: Finding::CreationsFailed { .. }, .. } => 4,

@@ -3,8 +3,10 @@
 
 mod change;
 
+use types::field::Field;
+
 use super::spec::{Kind, Relations};
-use crate::group::spec::{Allocation, GroupSpec};
+use crate::group::spec::{Allocation, GroupSpec, Window, Windows};
 use crate::ids::ObjectKey;
 
 pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
@@ -13,11 +15,35 @@ pub use types::cluster::*;
 pub const KIND: Kind = Kind {
     name: "cluster",
     plugins: |_| Vec::new(),
-    check: |root| Relations {
-        uses: Cluster::read(root).groups.iter().map(|it| ObjectKey::group(it).into()).collect(),
-        ..Relations::default()
+    check: |root| {
+        check_maintenance(&root.get("properties").get("Maintenance"));
+        Relations {
+            uses: Cluster::read(root).groups.iter().map(|it| ObjectKey::group(it).into()).collect(),
+            ..Relations::default()
+        }
     },
 };
+
+fn check_maintenance(maintenance: &Field<'_>) {
+    const REMEDY: &str = r#"write it like `Windows: ["Sun 03:00-06:00"]`, in UTC"#;
+    let windows = maintenance.get("Windows").items();
+    if !maintenance.is_absent() && !(1..=Windows::MOST).contains(&windows.len()) {
+        maintenance.wrong(format!("Maintenance needs 1 to {} windows", Windows::MOST), REMEDY);
+    }
+    for window in windows {
+        if let Some(Err(error)) = window.required().text().map(|it| it.parse::<Window>()) {
+            maintenance.get("Windows").wrong(error.to_string(), REMEDY);
+        }
+    }
+}
+
+/// `Maintenance.Windows`, or `None` if the cluster has no `Maintenance`.
+pub fn maintenance_windows(cluster: &Cluster) -> Option<Windows> {
+    let written = &cluster.maintenance.as_ref()?.windows;
+    let windows = Vec::from_iter(written.iter().filter_map(|it| it.parse().ok()));
+    // An empty list would always be open.
+    Windows::new(&windows).filter(|_| !windows.is_empty())
+}
 
 pub fn is_cluster(key: &ObjectKey) -> bool {
     key.kind.as_str() == KIND.name
@@ -72,14 +98,40 @@ mod tests {
     }
 
     #[test]
-    fn new_sources_need_a_client_that_updates_the_machines() {
+    fn new_sources_need_no_confirmation() {
         let old = cluster(json!({"Plugin": "google"}), &["203.0.113.7"]);
         assert_eq!(check_change(&old, &old), Ok([].into()));
         for new in [
             cluster(json!({"Plugin": "google"}), &[]),
             cluster(json!({"Plugin": "google", "Network": "198.51.100.0/24"}), &["203.0.113.7"]),
         ] {
-            assert_eq!(check_change(&old, &new), Ok([Requirement::FirewallUpdated].into()));
+            assert_eq!(check_change(&old, &new), Ok([].into()));
+        }
+    }
+
+    #[test]
+    fn the_mesh_cannot_be_added_later() {
+        let provider = |mesh| json!({"Plugin": "ssh", "Hosts": [{"address": "192.0.2.1"}], "Mesh": mesh});
+        let old = cluster(provider(None), &[]);
+        assert_eq!(check_change(&old, &cluster(provider(Some(false)), &[])), Ok([].into()));
+        assert_eq!(
+            check_change(&old, &cluster(provider(Some(true)), &[])).unwrap_err().field,
+            "Provider.Mesh"
+        );
+    }
+
+    #[test]
+    fn maintenance_needs_valid_windows() {
+        for (windows, is_valid) in [(&["Sun 03:00-06:00"][..], true), (&[], false), (&["at night"], false)] {
+            let properties = json!({
+                "Swarm": {},
+                "Provider": {"Plugin": "google"},
+                "Access": {"SSHKey": "key.pub"},
+                "Maintenance": {"Windows": windows},
+            });
+            let spec = check(key("cluster/prod").unwrap(), properties, Value::Null).ok();
+            let read = spec.map(|(spec, _)| maintenance_windows(&spec.read(Cluster::read)).is_some());
+            assert_eq!(read, is_valid.then_some(true), "{windows:?}");
         }
     }
 }

@@ -10,6 +10,7 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::group::remediation::Effect;
 use crate::ids::{InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::state::bounds::Bounds;
 use crate::time::Timestamp;
@@ -87,8 +88,8 @@ pub struct Observed {
     pub blocked: BTreeMap<InstanceRef, (Slot, Timestamp)>,
     /// Healthy members whose flavor has reported a fault that a replacement would not cure, with its message.
     pub impaired: BTreeMap<InstanceRef, String>,
-    /// Whether members of the first template get the second one while they run, as their flavor has said.
-    pub in_place: BTreeMap<(Revision, Revision), bool>,
+    /// How members of the first template get the second one, as their flavor has said.
+    pub in_place: BTreeMap<(Revision, Revision), Effect>,
     /// When the latest update of a member failed, if its agent could not apply a step and has rolled it back.
     pub failed_updates: BTreeMap<InstanceRef, Timestamp>,
     /// Where the flavor could not be asked that: when it is asked again.

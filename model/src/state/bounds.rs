@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::command::Machine;
-use crate::ids::{InstanceId, InstanceRef, LogIndex};
+use crate::ids::{GroupId, InstanceId, InstanceRef, LogIndex};
 use crate::objects::Target;
 
 /// The limits of the cluster for one group.
@@ -27,12 +27,31 @@ pub struct Bounds {
     pub missing_resource: Option<Target>,
     /// Whether all members that the group's flavor checks are unhealthy, across all groups.
     pub probes_fail: bool,
+    /// The pool of the same `cluster` for which an update that drains a member has to wait.
+    pub turn: Option<Turn>,
     /// The number of groups in the cluster.
     pub groups: usize,
     /// The last applied log entry. No valid intent token comes from a later entry.
     pub index: LogIndex,
     /// The last log entry before the most recent cluster recovery, or 0 if the cluster was never recovered.
     pub since: LogIndex,
+}
+
+/// Another pool, whose turn it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Turn {
+    pub group: GroupId,
+    pub reason: TurnReason,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TurnReason {
+    /// One of its members is out of service.
+    Busy,
+    /// It is the control plane, and has outdated members.
+    ControlPlane,
+    /// A failure has stopped its rollout.
+    Failed,
 }
 
 /// The machines of managers, with the names of the managers.
@@ -90,6 +109,7 @@ impl Default for Bounds {
             allows_data_loss: false,
             missing_resource: None,
             probes_fail: false,
+            turn: None,
             groups: 1,
             index: LogIndex(u64::MAX),
             since: LogIndex(0),

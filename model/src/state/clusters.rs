@@ -106,7 +106,7 @@ impl State {
     }
 
     /// The stored cluster, if one of these groups is among its pools.
-    fn cluster_with<'a>(&self, groups: impl IntoIterator<Item = &'a GroupId>) -> Option<&ObjectSpec> {
+    pub fn cluster_with<'a>(&self, groups: impl IntoIterator<Item = &'a GroupId>) -> Option<&ObjectSpec> {
         let spec = &self.stored_cluster()?.spec;
         let is_pool = |it: &GroupId| spec.relations.uses.contains(&ObjectKey::group(it).into());
         groups.into_iter().any(is_pool).then_some(spec)

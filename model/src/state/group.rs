@@ -548,6 +548,7 @@ impl GroupState {
         }
         let mut needed = OrdSet::unit(self.target);
         needed.extend(self.roster.templates().chain(self.rollout.stable_template));
+        needed.extend(self.care.marks.values().filter_map(|it| Some(it.disruptive_update()?.from)));
         needed.extend(self.volumes.set_aside.values().map(|it| it.template));
         for intent in self.intents.values() {
             needed.insert(intent.task.template());

@@ -2,7 +2,7 @@
 //!
 //! This is possible when the templates differ only in the flavor's properties, or in `FallbackTypes`. The member counts as
 //! having the new template from the entry with `Fact::Updating`, and the flavor is called until the update succeeds.
-//! An in-place update has no intent.
+//! An in-place update has no intent. One that needs a drain follows the rules in [`super::disruption`].
 
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
@@ -59,7 +59,9 @@ impl GroupState {
                 && it.template != self.target
                 && self.differs_by_flavor(it.template)
         });
-        is_it && (self.is_updating(instance) || self.updating_now() < self.updated_at_once())
+        is_it
+            && self.care.mark(instance).disruptive_update().is_none()
+            && (self.is_updating(instance) || self.updating_now() < self.updated_at_once())
     }
 
     /// A member has the target's template from now on, and its flavor has still to bring it there: whatever it has of
@@ -71,7 +73,7 @@ impl GroupState {
         }
         let target = self.target;
         self.roster.update_instance(instance, |it| it.template = target);
-        let begun = InPlace { since: context.at, done: false };
+        let begun = InPlace { since: context.at, done: false, from: None };
         self.care.update(instance, |it| it.updated = Some(begun));
     }
 
@@ -86,7 +88,7 @@ impl GroupState {
         let has_it = self.occupied(instance).is_some_and(|it| it.template == template);
         let mark = self.care.mark(instance);
         let Some(begun) = mark.updated.filter(|it| has_it && !it.done) else { return };
-        self.care.update(instance, |it| it.updated = Some(InPlace { done: true, ..begun }));
+        self.care.update(instance, |it| it.updated = Some(InPlace { done: true, from: None, ..begun }));
         if template == self.target {
             self.progress(context, instance);
         }

@@ -101,15 +101,19 @@ impl GroupState {
 }
 
 /// The flavor properties that usually change in place. If the flavor needs a new machine after all, admission holds the rollout.
-const LIVE_PROPERTIES: [&str; 8] = [
+const LIVE_PROPERTIES: [&str; 12] = [
     "Labels",
     "Taints",
     "NodeLabels",
     "EngineLabels",
-    "registry-mirrors",
     "AuthorizedKeys",
     "Sysctls",
     "Files",
+    "Packages",
+    "Engine",
+    "Version",
+    "Install",
+    "KubeletConfiguration",
 ];
 
 /// The template without the flavor properties that need no new machine, also inside a `combo`. The managers apply `AddOns` themselves.
@@ -122,8 +126,7 @@ fn fixed_part(template: &Template, level: u32) -> Template {
                 // The `Files` of `BootService.Manager` are written only at boot.
                 strip(value, has_agents && !is(&"Manager"));
                 let is_empty = value.as_object().is_some_and(serde_json::Map::is_empty);
-                let is_live =
-                    LIVE_PROPERTIES.iter().any(is) || is_empty && ["Engine", "Config"].iter().any(is);
+                let is_live = LIVE_PROPERTIES.iter().any(is) || is_empty && is(&"Kubeadm");
                 !(is(&"AddOns") || has_agents && is_live)
             }),
             _ => {}

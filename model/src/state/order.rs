@@ -19,6 +19,11 @@ use crate::limits::GIVEN_UP_FOR;
 impl State {
     pub(super) fn order(&mut self, context: &mut Context<'_>, it: &MemberOrder) -> Answer {
         let (id, instance) = (&it.group, &it.instance);
+        if it.order == Order::Reboot
+            && let Err(refusal) = self.check_reboot(id, instance)
+        {
+            return Answer::Refused(refusal);
+        }
         let is_kept = self.protects(id, instance);
         let is_scaled_away =
             self.group(id).is_some_and(|it| it.care.mark(instance).asked == Some(Asked::Shrink))
@@ -32,6 +37,7 @@ impl State {
         let acts = match it.order {
             Order::Replace
             | Order::Restart
+            | Order::Reboot
             | Order::Destroy
             | Order::Shrink
             | Order::Drain
@@ -112,7 +118,11 @@ impl State {
         let mark = |group: &mut GroupState, change: fn(&mut Mark)| group.care.update(instance, change);
         match it.order {
             Order::Replace => mark(group, |it| it.asked = Some(Asked::Replace)),
-            Order::Restart => mark(group, |it| it.asked = Some(Asked::Restart)),
+            Order::Restart | Order::Reboot if before.asked == Some(Asked::Restart) => {}
+            Order::Restart | Order::Reboot => group.care.update(instance, |it| {
+                it.asked = Some(Asked::Restart);
+                it.restart_ordered = (context.level >= 5).then_some(context.at);
+            }),
             Order::Destroy => mark(group, |it| it.asked = Some(Asked::Destroy)),
             // Said twice, it is one member less.
             Order::Shrink if before.asked == Some(Asked::Shrink) => {}
@@ -203,6 +213,7 @@ impl Order {
         match self {
             Order::Replace => "replacement requested",
             Order::Restart => "restart requested",
+            Order::Reboot => "rebooting to complete its security updates",
             Order::Destroy => "will be destroyed, and its slot refilled",
             Order::Shrink => "will be destroyed, and the group size reduced by one",
             Order::Protect => "protected from rollouts, scale-in and healing",
@@ -327,6 +338,7 @@ impl GroupState {
         }
         self.care.update(instance, |it| {
             it.restarted = Some(context.at);
+            it.restart_ordered = None;
             it.asked = it.asked.filter(|asked| *asked != Asked::Restart);
         });
         if self.occupied(instance).is_some_and(Occupied::is_ready) {
@@ -347,10 +359,11 @@ impl GroupState {
         self.care.update(instance, |it| it.needs_activation |= it.asked == Some(Asked::Restart));
     }
 
-    /// Whether the member counts as ready, although an operator's order takes its work away.
+    /// Whether the member counts as ready, although an operator's order or an update takes its work away.
     pub fn is_leaving(&self, instance: &InstanceRef) -> bool {
         let mark = self.care.mark(instance);
-        let is_asked = mark.asked == Some(Asked::Drain) || mark.needs_activation;
+        let is_asked =
+            mark.asked == Some(Asked::Drain) || mark.needs_activation || mark.disruptive_update().is_some();
         is_asked && self.occupied(instance).is_some_and(|it| it.is_ready() && it.terminating.is_none())
     }
 
@@ -361,7 +374,7 @@ impl GroupState {
 
     /// Whether its work may move away: what it serves is missed no more than by any other disruption, and one may always
     /// be away by an operator's word.
-    fn can_spare(&self, instance: &InstanceRef) -> bool {
+    pub(super) fn can_spare(&self, instance: &InstanceRef) -> bool {
         let serves = self.occupied(instance).is_some_and(Occupied::is_ready);
         !serves || self.is_leaving(instance) || self.serving() + self.away_at_once() > self.desired()
     }

@@ -30,7 +30,8 @@ impl State {
             return denied(Denial::OtherTerm);
         }
         let Some(id) = report.key.as_group() else { return denied(Denial::GroupNotManaged) };
-        let mut bounds = if report.claims.is_empty() {
+        let disrupts = report.facts.iter().any(|it| matches!(it, Fact::DrainingForUpdate { .. }));
+        let mut bounds = if report.claims.is_empty() && !disrupts {
             Bounds::at_level(self.level)
         } else {
             self.bounds(context.log.index, &id)
@@ -153,6 +154,12 @@ impl GroupState {
                     self.begin_update(context, slot, instance);
                 }
             }
+            Fact::DrainingForUpdate { slot, instance } => {
+                if current {
+                    self.begin_disruptive_update(context, slot, instance, bounds);
+                }
+            }
+            Fact::UpdateUndone { instance, message } => self.undo_update(context, instance, message),
             Fact::Updated { instance, template } => self.updated(context, id, instance, *template),
             Fact::Gone { instance, .. } if self.has_data_on(instance) => {}
             Fact::Gone { slot, instance } => self.lose(context, id, slot, instance),

@@ -257,7 +257,7 @@ impl GroupState {
         self.rollout.forgiven = failed.into_iter().filter(takes_over).collect();
     }
 
-    fn member_failed(
+    pub(super) fn member_failed(
         &mut self,
         context: &mut Context<'_>,
         id: &GroupId,
@@ -298,13 +298,13 @@ impl GroupState {
     }
 
     /// Stores what a plugin reported about the failure that is about to stop the rollout.
-    fn set_detail(&mut self, context: &Context<'_>, message: &str) {
+    pub(super) fn set_detail(&mut self, context: &Context<'_>, message: &str) {
         if context.level >= 3 {
             message.clone_into(&mut self.rollout.detail);
         }
     }
 
-    fn stop(&mut self, context: &mut Context<'_>, id: &GroupId, cause: Cause) {
+    pub(super) fn stop(&mut self, context: &mut Context<'_>, id: &GroupId, cause: Cause) {
         let to = self.phase.target();
         self.enter(context, Phase::Paused { to }, Some(cause));
         let what = format!("rollout of revision {to} stopped: {}", self.rollout.explanation());

@@ -9,6 +9,8 @@ use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::Declaration;
 use crate::event::Kind;
 use crate::limits::{MAX_CREATION_TIME, MAX_FORMER_VALUES, MOST_SECRETS};
+use crate::objects::ObjectSpec;
+use crate::objects::cluster::{MESH_SECRET, is_cluster};
 use crate::state::{FormerSecret, GroupState, Member, StoredSecret};
 use crate::time::Timestamp;
 
@@ -72,7 +74,10 @@ impl State {
         if !self.secrets.contains_key(name) {
             return Answer::Refused(Refusal::NoSecret { name: name.clone() });
         }
-        if let Some(user) = self.objects.values().find(|it| named_in(&it.spec.document).contains(name)) {
+        let uses = |spec: &ObjectSpec| {
+            named_in(&spec.document).contains(name) || name.as_str() == MESH_SECRET && is_cluster(&spec.key)
+        };
+        if let Some(user) = self.objects.values().find(|it| uses(&it.spec)) {
             let what = format!("{} refers to the secret `{name}`", user.spec.key.path());
             return Answer::Refused(ObjectRefusal::InUse.because(what));
         }

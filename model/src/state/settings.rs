@@ -253,6 +253,7 @@ impl State {
             allows_data_loss: self.allows_data_loss_in(group),
             missing_resource: self.missing_resource_of(group),
             probes_fail: self.probes_fail(group, &sums),
+            turn: self.turn_before(group),
             groups: self.groups.len(),
             index,
             since: self.lineages.earlier.last().map_or(LogIndex(0), |era| era.until),

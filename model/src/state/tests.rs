@@ -1,5 +1,6 @@
 mod boots;
 mod clusters;
+mod disruption;
 mod object_resize;
 mod objects;
 mod rebuild;

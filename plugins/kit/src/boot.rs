@@ -11,6 +11,8 @@ pub use supervisor::{is_supervised, minify, named_step, step_name, steps_of, sup
 
 /// The shell function `apt_install PACKAGE...`, which retries for ten minutes while apt is locked or a mirror is down.
 pub const APT_INSTALL: &str = include_str!("boot/apt.sh");
+/// The shell functions `apt_refresh` and `apt_change OPTION... PACKAGE...`, for a machine that is in service. Neither retries.
+pub const APT_CHANGE: &str = include_str!("boot/apt_change.sh");
 /// Defines the shell function `write_file PATH [MODE [OWNER]]`.
 pub const WRITE_FILE: &str = include_str!("boot/write_file.sh");
 /// Defines the shell function `raise_kernel_limits FILE`, which needs [`WRITE_FILE`] and systemd.

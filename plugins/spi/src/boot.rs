@@ -11,7 +11,7 @@ use types::Opaque;
 use crate::error::Error;
 use crate::ssh_keys::{AuthorizedKey, KeyError};
 use crate::steps::{Content, Step};
-pub use live::without_live_settings;
+pub use live::{RUNTIME_PACKAGES, without_live_settings};
 
 /// The user that `BootService.AuthorizedKeys` creates.
 pub const ADMIN_USER: &str = "infrakit-admin";
@@ -36,7 +36,7 @@ pub struct BootService {
     /// this itself if its provider has no firewall.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub firewall: bool,
-    /// Runs the agent on each member, with which `AuthorizedKeys`, `Files` and `Sysctls` change without replacing the member. The
+    /// Runs the agent on each member, with which `AuthorizedKeys`, `Files`, `Sysctls` and `Packages` change without replacing the member. The
     /// agent gives the managers root on the running machine. The pools of a `cluster` always have it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub agent: bool,
@@ -46,6 +46,9 @@ pub struct BootService {
     /// Kernel parameters, such as `vm.max_map_count: 262144`. They are set after the boot script has run.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sysctls: BTreeMap<String, String>,
+    /// Packages to install with apt, after the files are written and before the boot script runs. A change drains each member in turn.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub packages: BTreeSet<String>,
     /// Runs an InfraKit manager on each member, as the last boot step.
     pub manager: Option<ManagerSetup>,
 }
@@ -183,6 +186,9 @@ pub struct BootData {
     /// The nftables rules for `BootService.Firewall`, or nothing.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub firewall_rules: String,
+    /// Whether the machine joins its cluster's WireGuard mesh.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_mesh: bool,
     /// The steps of the property and of the flavor.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,

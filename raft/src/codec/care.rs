@@ -2,7 +2,7 @@
 
 use model::command::{MemberOrder, Order};
 use model::remediation::{Asked, InPlace, Mark, Remedies};
-use model::{InstanceRef, Slot, Timestamp};
+use model::{InstanceRef, Revision, Slot, Timestamp};
 
 use super::Corrupt;
 use super::report::{from_slot, slot};
@@ -28,6 +28,7 @@ pub(super) fn order(it: &MemberOrder) -> pb::MemberOrder {
             Order::Activate => Wire::Activate,
             Order::Interrupt => Wire::Interrupt,
             Order::ConfirmLoss => Wire::ConfirmLoss,
+            Order::Reboot => Wire::Reboot,
         }
         .into(),
     }
@@ -50,6 +51,7 @@ pub(super) fn from_order(it: pb::MemberOrder) -> Result<MemberOrder, Corrupt> {
         Wire::Activate => Order::Activate,
         Wire::Interrupt => Order::Interrupt,
         Wire::ConfirmLoss => Order::ConfirmLoss,
+        Wire::Reboot => Order::Reboot,
     };
     let instance = InstanceRef { id: it.instance.into(), plugin: it.plugin.into() };
     Ok(MemberOrder { group: it.group.into(), instance, order })
@@ -79,6 +81,8 @@ pub(super) fn mark(of: &InstanceRef, it: &Mark) -> pb::Mark {
         update_done: it.updated.is_some_and(|update| update.done),
         needs_activation: it.needs_activation,
         maintenance: it.maintenance.map(|at| at.0),
+        updated_from: it.updated.and_then(|update| update.from).map(|revision| revision.0),
+        restart_ordered: it.restart_ordered.map(|at| at.0),
     }
 }
 
@@ -101,9 +105,14 @@ pub(super) fn from_mark(it: pb::Mark) -> Result<(InstanceRef, Mark), Corrupt> {
         asked,
         restarted: it.restarted.map(Timestamp),
         drained: it.drained.map(Timestamp),
-        updated: it.updated.map(|since| InPlace { since: Timestamp(since), done: it.update_done }),
+        updated: it.updated.map(|since| InPlace {
+            since: Timestamp(since),
+            done: it.update_done,
+            from: it.updated_from.map(Revision),
+        }),
         needs_activation: it.needs_activation,
         maintenance: it.maintenance.map(Timestamp),
+        restart_ordered: it.restart_ordered.map(Timestamp),
     };
     Ok((instance, mark))
 }

@@ -155,6 +155,8 @@ fn fact(fact: &Fact) -> pb::Fact {
                 plugin: instance.plugin.to_string(),
             }),
             Fact::Updating { slot, instance } => Wire::Updating(verdict(slot, instance)),
+            Fact::DrainingForUpdate { slot, instance } => Wire::DrainingForUpdate(verdict(slot, instance)),
+            Fact::UpdateUndone { instance, message } => Wire::UpdateUndone(remark(instance, message)),
             Fact::Updated { instance, template } => Wire::Updated(pb::Updated {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
@@ -220,6 +222,13 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
             Fact::Activated { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
         Wire::Updating(it) => from_verdict(it).map(|(slot, instance)| Fact::Updating { slot, instance })?,
+        Wire::DrainingForUpdate(it) => {
+            from_verdict(it).map(|(slot, instance)| Fact::DrainingForUpdate { slot, instance })?
+        }
+        Wire::UpdateUndone(it) => Fact::UpdateUndone {
+            instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
+            message: it.message,
+        },
         Wire::Updated(it) => Fact::Updated {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
             template: Revision(it.template),
@@ -352,6 +361,8 @@ pub(super) fn round(report: &Report) -> pb::Round {
             | Fact::Activated { .. }
             | Fact::Returned { .. }
             | Fact::Updating { .. }
+            | Fact::DrainingForUpdate { .. }
+            | Fact::UpdateUndone { .. }
             | Fact::Updated { .. }
             | Fact::Rollout { .. }
             | Fact::MembersKnown

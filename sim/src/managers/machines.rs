@@ -1,17 +1,23 @@
 //! A provider whose instances run managers.
 
+pub(super) mod agents;
+
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use manager::{Clock, InstanceEvent, Lease, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
+use manager::{
+    AgentReply, AgentRequest, Clock, InstanceEvent, Lease, Listed, ListingError, Rejection, Upkeep, Verdict,
+    Work, World,
+};
 use model::command::{self, LEVEL, Manager, MemberRole, Program};
 use model::plugin::{Guarantees, PluginClass};
+use model::remediation::Effect;
 use model::state::TemplateRecord;
 use model::tags::{self, Tags};
 use model::{
-    Actor, Answer, Change, ClusterId, Command, Description, GroupSpec, Health, InstanceId, Millis, NodeId,
-    Outcome, Part, PluginName, RequestId, Task, Timestamp,
+    Actor, Answer, Change, ClusterId, Command, Description, GroupSpec, Health, InstanceId, InstanceRef,
+    Millis, NodeId, Outcome, Part, PluginName, RequestId, Task, Timestamp,
 };
 use raft::{Disk, Identity, MemoryDisk, Profile, Replica, Role, Sync};
 use tokio::task::JoinHandle;
@@ -20,6 +26,7 @@ use tokio::time::Instant;
 use crate::cluster::{CLUSTER, NobodyJoins, address};
 use crate::net::{Net, answer};
 use crate::story::Run;
+use agents::Software;
 
 /// The boot script fails before it starts the manager.
 const FAILS_EARLY: &str = "fails-early";
@@ -53,12 +60,14 @@ struct Machine {
     /// The health check fails until then, although the manager may be running.
     unhealthy_until: Option<Instant>,
     is_destroyed: bool,
+    software: Software,
 }
 
 impl Machine {
     fn is_healthy(&self) -> bool {
         self.image != FAILS_LATE
             && !self.blocks_creation
+            && self.software.works()
             && self.unhealthy_until.is_none_or(|it| it <= Instant::now())
     }
 }
@@ -287,6 +296,7 @@ impl Machines {
             tags: work.tags.clone(),
             image: image.clone(),
             blocks_creation,
+            software: Software::new(work.known.template.flavor.properties.as_json()),
             ..Machine::default()
         });
         tokio::spawn(async move {
@@ -452,12 +462,41 @@ impl World for Machines {
         Outcome::Done(id)
     }
 
-    async fn tend(&self, _: &TemplateRecord, _: &Description, _: Upkeep, _: &Lease) -> Result<(), String> {
+    async fn tend(
+        &self,
+        _: &TemplateRecord,
+        of: &Description,
+        what: Upkeep,
+        lease: &Lease,
+    ) -> Result<(), String> {
+        if matches!(what, Upkeep::Drain | Upkeep::Activate) {
+            lease.held().await;
+            self.set_drained(number_of(&of.id), what == Upkeep::Drain);
+            sleep_between(1, 3000).await;
+        }
         Ok(())
     }
 
-    async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<bool, String> {
-        Ok(false)
+    async fn can_update(&self, _: &model::GroupId, _: &Part, _: &Part) -> Result<Effect, String> {
+        Ok(Effect::Drain)
+    }
+
+    fn may_serve(&self, _: &Part, extension: &str) -> bool {
+        extension.starts_with("Maintenance/")
+    }
+
+    async fn ask_agent(
+        &self,
+        known: &TemplateRecord,
+        member: &InstanceRef,
+        request: AgentRequest,
+    ) -> AgentReply {
+        self.answer(number_of(&member.id), known.template.flavor.properties.as_json(), request).await
+    }
+
+    async fn check_workloads(&self, _: &Part, instance: &Description) -> Result<(), String> {
+        let runs = self.lock()[number_of(&instance.id)].software.runs_workloads();
+        runs.ok_or_else(|| "a service does not run".to_owned())
     }
 
     async fn health(&self, _: &Part, instance: &Description) -> Verdict {

@@ -1,13 +1,13 @@
 //! The nftables table that closes a cluster's ports on machines without a provider's firewall.
 //!
 //! The rules are in no template, so that new hosts and another `Access.From` replace no machine. The managers add them to a machine's
-//! boot data, and the command line updates the running machines.
+//! boot data, and the agents update the running machines.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Cluster, Orchestrator};
+use super::{Cluster, MESH_DEVICE, Orchestrator};
 
 /// RFC 1918, the shared range of RFC 6598, and unique local addresses.
 const PRIVATE_RANGES: [&str; 5] =
@@ -89,11 +89,16 @@ impl Cluster {
                 // This also keeps the connection of an operator who is removing their own address.
                 "meta l4proto tcp ct state established accept",
                 "ct direction reply accept",
-                "ip saddr @nodes4 accept",
-                "ip6 saddr @nodes6 accept",
             ]
             .map(str::to_owned),
         );
+        if self.has_mesh() {
+            // A source address can be forged outside the mesh. The managers' port has TLS, and a machine needs it to get its key.
+            rules.push(format!(r#"iifname "{MESH_DEVICE}" accept"#));
+            rules.push("tcp dport 7701 ip saddr @nodes4 accept".to_owned());
+        } else {
+            rules.extend(["ip saddr @nodes4 accept", "ip6 saddr @nodes6 accept"].map(str::to_owned));
+        }
         // A node's own workloads count as that node.
         rules.push(match &self.orchestrator {
             Orchestrator::Kubernetes { pod_subnet, .. } => {

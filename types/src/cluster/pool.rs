@@ -44,7 +44,7 @@ pub struct NodePool {
     pub architecture: Option<&'static str>,
     pub labels: Tags,
     pub taints: Option<Vec<String>>,
-    /// The cluster's `Node`, and then its own, as merge patches for `BootService`.
+    /// The cluster's `Node`, and then its own. Each may be null.
     pub node: [Value; 2],
     pub is_spot: bool,
     /// Its own, or that of the cluster.
@@ -116,11 +116,6 @@ fn read_types(field: &Field<'_>) -> Vec<String> {
     types
 }
 
-/// The boot service checks the entries.
-pub(super) fn read_node(node: Field<'_>) -> Value {
-    node.with_only(&["Files", "Sysctls"]).map()
-}
-
 impl NodePool {
     /// The entries of `Type`, in order of preference.
     pub fn types(&self) -> impl Iterator<Item = &str> {
@@ -190,7 +185,7 @@ impl NodePool {
             architecture: pool.get("Architecture").choice(&["amd64", "arm64"]),
             labels: pool.get("Labels").tags(),
             taints: (!taints.is_absent()).then(|| taints.texts()),
-            node: [cluster.get("Node").map(), read_node(pool.get("Node"))],
+            node: [cluster.get("Node").map(), super::node::read(pool.get("Node"), cluster)],
             is_spot: pool.get("Spot").flag().unwrap_or(false),
             max_age: read_max_age(&pool.get("MaxAge").or(cluster.get("MaxAge"))),
             discards_data: pool.get("Data").choice(&["Keep", "Discard"]) == Some("Discard"),

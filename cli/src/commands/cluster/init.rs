@@ -250,6 +250,7 @@ properties:
   Workers:
     general: {{Size: 2{machine}}}
   Access: {{SSHKey: {key}{from}}}
+  Maintenance: {{Windows: [Sun 03:00-06:00]}}    # in UTC; for security updates and reboots
   {backups}
 "
     )

@@ -106,6 +106,37 @@ impl Logins<'_> {
             .ok_or_else(|| remote.cannot_log_in(&messages))
     }
 
+    /// Logs in with nothing but `identities`. A shared connection, or an `IdentityFile` of the user, would hide that they do not work.
+    pub(crate) async fn try_identities(&self, machine: &Description) -> Result<(), Failure> {
+        let remote = self.remote(machine, None)?;
+        let mut options = Vec::from(["-F/dev/null", "-T", "-oControlPath=none"].map(str::to_owned));
+        if !remote.prompts {
+            options.push("-oBatchMode=yes".to_owned());
+        }
+        // The user's configuration still supplies the proxy and the agent.
+        let settings = remote.ssh(&["-G"]).output().await.map_err(cannot_start)?.stdout;
+        let own = self.entry(ALIAS, &remote.login, machine)?;
+        options.extend(own.lines().skip(1).map(|line| format!("-o{line}")));
+        for line in String::from_utf8_lossy(&settings).lines() {
+            match line.split_once(' ') {
+                Some(("proxycommand", _)) => options.push(format!("-o{line}")),
+                Some(("identityagent", path)) => options.push(format!("-oIdentityAgent \"{path}\"")),
+                Some(("proxyjump", hosts)) => {
+                    let config = shell_quote(&remote.config.path().to_string_lossy());
+                    let (earlier, last) = hosts.rsplit_once(',').unwrap_or(("none", hosts));
+                    let jump = if earlier == "none" { String::new() } else { format!("-J {earlier}") };
+                    options.push(format!("-oProxyCommand ssh -F {config} {jump} -W [%h]:%p ssh://{last}"));
+                }
+                _ => {}
+            }
+        }
+        let mut ssh = Command::new("ssh");
+        ssh.args(options).args(["--", ALIAS, "true"]).kill_on_drop(true);
+        let child = ssh.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let output = output_of(child.map_err(cannot_start)?).await.map_err(cannot_start)?;
+        if output.status.success() { Ok(()) } else { Err(remote.cannot_log_in(&output.stderr)) }
+    }
+
     /// The entries of `ssh_config` for a machine and its jump host.
     pub(super) fn config(
         &self,

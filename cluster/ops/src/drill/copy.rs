@@ -76,7 +76,7 @@ pub(crate) fn of(
     // The copy must not page anyone, attach the original's volumes, or join through its address.
     let mut foreign = vec!["Attachments", "Docker", "Endpoint", "SwarmJoinIP"];
     foreign.extend(["AddOns", "KubeAddOns"].into_iter().filter(|_| !with_add_ons));
-    remove(&mut properties, &[], &["Notifications"]);
+    remove(&mut properties, &[], &["Notifications", "Maintenance"]);
     for path in [&["Kubernetes"][..], &["Kubernetes", "Properties"], &["Swarm", "Properties"]] {
         remove(&mut properties, path, &foreign);
     }

@@ -97,6 +97,13 @@ impl ClusterFile {
             .try_for_each(|it| quoted(it).map(drop))
     }
 
+    /// The files of only these lines of `authorized_keys`.
+    pub(crate) fn identities_for(&self, authorized_keys: &str) -> Result<Vec<PathBuf>, Failure> {
+        let entries = AuthorizedKey::parse_all(authorized_keys)
+            .map_err(|it| self.invalid(format!("Access.SSHKey {it}")))?;
+        Ok(self.find_identities(&Vec::from_iter(entries.into_iter().map(|it| it.key))).files)
+    }
+
     /// The files that `ssh` should try.
     pub(crate) fn identities(&self) -> Vec<PathBuf> {
         let mut identities = self.find_identities(&self.login_keys());

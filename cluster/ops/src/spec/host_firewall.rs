@@ -1,4 +1,4 @@
-//! Gives the running machines the rules of their own firewall, over SSH. New machines get them from the managers.
+//! Loads firewall rules over SSH where no agent can do it: for an operator who is locked out, and for workers that survive a restore.
 
 use agent::boot::firewall::update_script;
 use api::Client;
@@ -6,15 +6,9 @@ use blueprint::NodePool;
 use futures_util::{StreamExt, stream};
 
 use super::file::ClusterFile;
-use super::pending::Pending;
 use crate::access::ssh::MAX_CONCURRENT_LOGINS;
-use crate::console;
 use crate::failure::Failure;
 use crate::managers::members;
-
-pub async fn mark_pending(client: &Client) -> Result<(), Failure> {
-    Pending::FIREWALL.set(client).await
-}
 
 /// Updates every machine of these pools that it reaches, and then fails if it has missed one.
 pub async fn update(file: &ClusterFile, pools: &[&NodePool], client: &Client) -> Result<(), Failure> {
@@ -34,33 +28,5 @@ pub async fn update(file: &ClusterFile, pools: &[&NodePool], client: &Client) ->
     if missed.is_empty() {
         return Ok(());
     }
-    Err(Failure::new("some machines still have the old firewall rules")
-        .cause(missed.join("\n"))
-        .remedy("apply the cluster's file again when they are reachable by SSH, or replace them"))
-}
-
-async fn try_to_complete(file: &ClusterFile, client: &Client) -> Result<(), Failure> {
-    if !file.cluster.has_host_firewall() || !Pending::FIREWALL.is_set(client).await? {
-        return Ok(());
-    }
-    // A worker has no API, so only the nodes' addresses change its rules.
-    let has_ranges = file.blueprint.features().hosts || file.cluster.provider.range.is_some();
-    update(
-        file,
-        &Vec::from_iter(file.cluster.pools().filter(|it| it.is_control_plane() || has_ranges)),
-        client,
-    )
-    .await?;
-    Pending::FIREWALL.clear(client).await
-}
-
-/// `file` must be what the managers have stored. This only warns, because a dead machine must not fail the change that adds its
-/// replacement.
-pub async fn complete_pending(file: &ClusterFile, client: &Client) {
-    if let Err(failure) = try_to_complete(file, client).await {
-        console::warn(&format!(
-            "the firewall's update is incomplete; apply the cluster's file again to complete it: {}\n{}",
-            failure.what, failure.cause
-        ));
-    }
+    Err(Failure::new("some machines still have the old firewall rules").cause(missed.join("\n")))
 }

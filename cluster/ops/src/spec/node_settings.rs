@@ -10,10 +10,7 @@ use crate::failure::Failure;
 impl ClusterFile {
     pub(crate) fn check_node_settings(&self) -> Result<(), Failure> {
         for pool in self.cluster.pools() {
-            let mut settings = json!({});
-            for node in pool.node.iter().filter(|node| node.is_object()) {
-                json_patch::merge(&mut settings, node);
-            }
+            let settings = cluster_expand::node::boot_service(pool);
             let properties = Opaque::from_json(json!({model::boot::PROPERTY: settings}).to_string());
             if let Err(error) = BootService::of(&properties) {
                 let field = if pool.node[1].is_object() { pool.path("Node") } else { "Node".to_owned() };

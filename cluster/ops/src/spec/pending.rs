@@ -9,8 +9,6 @@ use crate::managers::requests::request_id;
 pub(super) struct Pending(&'static str);
 
 impl Pending {
-    /// Some machines may lack the rules of the stored cluster.
-    pub(super) const FIREWALL: Self = Self("infrakit.firewall-pending");
     /// The managers' plugins may have the `Provider.Hosts` of a change that was never stored.
     pub(super) const HOSTS: Self = Self("infrakit.hosts-pending");
 

@@ -7,14 +7,15 @@ use api::{Client, Code, proto as pb};
 use blueprint::Cluster;
 use cluster_backup::local::Durability;
 use cluster_expand::resolved::{self, SSH_KEY};
+use futures_util::{StreamExt, stream};
 use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_change, is_cluster};
 
 use super::file::ClusterFile;
-use super::host_firewall;
 use super::pending::Pending;
 use super::settings::PluginCredentials;
 use crate::access::credentials::{self, lost_with_machine};
 use crate::access::home::Record;
+use crate::access::ssh::MAX_CONCURRENT_LOGINS;
 use crate::console::{self, confirm};
 use crate::exit;
 use crate::failure::Failure;
@@ -183,6 +184,9 @@ impl ClusterUpdate {
         if required.contains(&Requirement::BackupStorageChecked) {
             required.extend([Requirement::AccessKeyStored, Requirement::BackupKeySaved]);
         }
+        for need in needs.iter().filter(|it| it.code == Requirement::Downtime.code()) {
+            confirm(yes, &format!("This changes cluster `{name}`: {}", need.reason), name).await?;
+        }
         // Consents and checks come first in this order, so a refusal leaves the cluster as it is.
         for requirement in &required {
             match requirement {
@@ -190,14 +194,14 @@ impl ClusterUpdate {
                     confirm(yes, &format!("This changes cluster `{name}`: {}", requirement.reason()), name)
                         .await?;
                 }
-                Requirement::SshKeyChecked => self.adopt_ssh_key()?,
+                Requirement::SshKeyChecked => self.adopt_ssh_key(client).await?,
                 Requirement::BackupStorageChecked => self.check_backup_storage(client).await?,
                 Requirement::AccessKeyStored => {
                     request.secrets.extend(credentials::secrets_for(self.file.cluster.backups.as_ref()))
                 }
                 Requirement::BackupKeySaved => console::note(&credentials::save_key(client, name).await?),
-                // A refused change must leave the rules as they are, so the machines get them afterwards.
-                Requirement::FirewallUpdated => host_firewall::mark_pending(client).await?,
+                // It is confirmed above.
+                Requirement::Downtime => {}
                 // That restarts the plugins, so it is done last.
                 Requirement::HostsDistributed => {}
             }
@@ -234,20 +238,51 @@ impl ClusterUpdate {
             (true, false) => _ = Pending::HOSTS.set(client).await,
             (false, _) => {}
         }
-        if is_stored {
-            host_firewall::complete_pending(&self.file, client).await;
-        }
     }
 
-    fn adopt_ssh_key(&self) -> Result<(), Failure> {
+    async fn adopt_ssh_key(&self, client: &Client) -> Result<(), Failure> {
         let file = &self.file;
         let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.authorized_keys(), Ok)?;
         file.check_private_key(&key)?;
+        if file.blueprint.features().hosts {
+            self.check_hosts_accept(&key, client).await?;
+        }
         let mut record = Record::load(&file.name)?;
         let identities = file.identities();
         record.identities.retain(|it| !identities.contains(it));
         record.identities.splice(0..0, identities);
         record.enter(&file.name, record.phase)
+    }
+
+    /// InfraKit installs no key on existing hosts, so the operator must have done that.
+    async fn check_hosts_accept(&self, keys: &str, client: &Client) -> Result<(), Failure> {
+        let file = &self.file;
+        let mut machines = Vec::new();
+        for pool in file.cluster.pools() {
+            let group = blueprint::group_name(&file.name, &pool.name);
+            // A pool that this change adds has no group yet.
+            match members::of_group(client, &group).await {
+                Err(failure) if failure.exit == exit::NOT_FOUND => {}
+                members => machines.extend(members?),
+            }
+        }
+        let logins = &file.logins_with(file.identities_for(keys)?);
+        let attempts = stream::iter(&machines).map(|machine| async move {
+            logins.try_identities(machine).await.map_err(|it| format!("{}: {}", machine.id, it.cause))
+        });
+        let results: Vec<_> = attempts.buffered(MAX_CONCURRENT_LOGINS).collect().await;
+        let errors = Vec::from_iter(results.into_iter().filter_map(Result::err));
+        // A dead host must not keep the key from changing.
+        let is_refused = errors.iter().any(|it| it.contains("Permission denied"));
+        if is_refused || !errors.is_empty() && errors.len() == machines.len() {
+            return Err(file
+                .invalid("Access.SSHKey: cannot log in with the new key, and InfraKit installs no key on existing hosts")
+                .cause(errors.join("\n"))
+                .remedy("add the key to each host's authorized_keys, as with `ssh-copy-id`; nothing was changed"));
+        }
+        errors.iter().for_each(|it| console::warn(&format!("cannot check the new key on {it}")));
+        console::warn("the old key still works on the hosts until you remove it from their authorized_keys");
+        Ok(())
     }
 
     async fn check_backup_storage(&self, client: &Client) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::last_backup::{LastBackup, Sighting, location};
-use model::objects::cluster::{Backups, Cluster};
+use model::objects::cluster::{Backups, Cluster, MeshHost};
 use model::versions::VERSIONS;
 use model::{Millis, State, Timestamp};
 
@@ -59,6 +59,20 @@ pub(super) fn of_hardening(cluster: &Cluster) -> Option<Warning> {
     (!cluster.is_hardened()).then(|| warning("NotHardened", message, "infrakit plan FILE"))
 }
 
+/// `Provider.Mesh: false` accepts the risk.
+pub(super) fn of_plain_traffic(cluster: &Cluster) -> Option<Warning> {
+    if cluster.has_mesh() || cluster.provider.mesh == Some(false) {
+        return None;
+    }
+    let host = cluster.mesh_hosts().into_iter().find(MeshHost::is_public)?;
+    let message = format!(
+        "the host `{}` has a public node address, and the traffic between nodes is not encrypted; use a private network, create a \
+         new cluster, which gets a WireGuard mesh, or accept this with `Provider.Mesh: false`",
+        host.name
+    );
+    Some(warning("TrafficNotEncrypted", message, "infrakit plan FILE"))
+}
+
 pub(super) fn of_version(kubernetes: &str, wall: Timestamp) -> Option<Warning> {
     let today = jiff::Timestamp::from_millisecond(wall.0.try_into().ok()?).ok()?.strftime("%F").to_string();
     Some(warning(
@@ -91,6 +105,15 @@ pub(super) fn of_clock(now: Timestamp, wall: Timestamp) -> Option<Warning> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn public_hosts_without_the_mesh_are_reported() {
+        let provider = serde_json::json!({"Plugin": "ssh", "Hosts": [{"name": "a", "address": "192.0.2.1"}]});
+        let mut cluster = Cluster::from_properties(&serde_json::json!({"Swarm": {}, "Provider": provider}));
+        assert_eq!(of_plain_traffic(&cluster).unwrap().0, "TrafficNotEncrypted");
+        cluster.resolved.insert(Cluster::MESH.to_owned(), true.to_string());
+        assert_eq!(of_plain_traffic(&cluster), None);
+    }
 
     #[test]
     fn a_kubernetes_past_its_end_of_life_is_reported() {

@@ -23,7 +23,11 @@ impl<W: World> Reconciler<W> {
             let (Some(member), Some(seen)) = (member, before.seen.get(&instance.id)) else { continue };
             let flavor = &group.template_of(member.template).template.flavor;
             if self.shared.world.may_serve(flavor, interface::LOST) {
-                self.last_seen.insert(instance.clone(), (flavor.clone(), seen.description.unpack()));
+                let mut description = seen.description.unpack();
+                if group.volumes.on(instance).next().is_none() {
+                    description.tags.insert(model::tags::PASSES_LABELS.to_owned(), "true".to_owned());
+                }
+                self.last_seen.insert(instance.clone(), (flavor.clone(), description));
             }
         }
     }

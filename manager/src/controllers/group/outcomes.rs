@@ -89,6 +89,9 @@ impl<W: World> Reconciler<W> {
             Completion::Tended(instance, template, what, ended) => {
                 self.on_tended(instance, template, what, ended, group, now);
             }
+            Completion::Disrupted(instance, template, progress) => {
+                self.on_disrupted(instance, template, progress, group, now);
+            }
             Completion::Compared(from, to, told) => {
                 self.comparing.remove(&(from, to));
                 let failed = self.observed.not_compared.remove(&(from, to));
@@ -172,6 +175,7 @@ impl<W: World> Reconciler<W> {
             && known.since + OUT_OF_SIGHT <= now
             && group.troubled.is_none_or(|at| at + HEALTH_EVERY < now)
             && !self.remarks.contains(&Fact::OutOfSight)
+            && group.care.mark(instance).disruptive_update().is_none()
             && group.occupied(instance).is_some_and(was_ready)
     }
 
@@ -432,7 +436,13 @@ impl<W: World> Reconciler<W> {
     }
 
     /// Backs off from an instance without a slot, longer after each failure in a row.
-    fn hold_off(&mut self, instance: InstanceRef, template: Revision, now: Timestamp, message: &str) {
+    pub(super) fn hold_off(
+        &mut self,
+        instance: InstanceRef,
+        template: Revision,
+        now: Timestamp,
+        message: &str,
+    ) {
         let failures = self.strays.entry(instance.clone()).or_default();
         *failures += 1;
         let before = self.observed.held_off.get(&instance);

@@ -86,6 +86,7 @@ impl<W: World> Reconciler<W> {
             refused_for: self.refused_for(&intent.task, now),
             must_drain: is_autoscaled_away(&published.state, group, &intent.task),
             has_volumes: matches!(&intent.task, Task::Destroy { instance, .. } if group.keeps_volumes_on(instance)),
+            is_empty: matches!(&intent.task, Task::Destroy { instance, .. } if group.volumes.on(instance).next().is_none()),
             group_ends: group.lifecycle == Lifecycle::Destroying,
             is_replaced: self.is_replaced(group, &intent.task),
             previous: intent.task.slot().and_then(|slot| group.vacated.get(slot)).cloned(),

@@ -8,10 +8,11 @@ use model::state::Lifecycle;
 use model::{GroupState, Health, InstanceRef, Millis, Plan, Revision, Slot, Timestamp};
 use spi::interface::MAINTENANCE;
 
+use super::disruption::reboot_by_agent;
 use super::{ASKED_AT_ONCE, Completion, Reconciler, holder};
 use crate::controllers::caught::{DEFECT, caught};
 use crate::task::SpawnBoxed;
-use crate::world::{Upkeep, Verdict, World};
+use crate::world::{AgentRequest, Upkeep, Verdict, World};
 
 /// How often plugins are asked whether they still accept what is stored: they may have been replaced.
 const ACCEPTED_EVERY: Millis = Millis::seconds(300);
@@ -188,6 +189,7 @@ impl<W: World> Reconciler<W> {
             Fact::Drained { instance: of }
             | Fact::DrainingForRestart { instance: of }
             | Fact::Activated { instance: of }
+            | Fact::UpdateUndone { instance: of, .. }
             | Fact::Updated { instance: of, .. } => of == instance,
             _ => false,
         };
@@ -211,7 +213,10 @@ impl<W: World> Reconciler<W> {
         }
         self.tending.insert(instance.clone());
         let disrupts = matches!(what, Upkeep::Restart | Upkeep::Drain | Upkeep::Update);
-        if disrupts {
+        let is_downloading = what == Upkeep::Update
+            && mark.disruptive_update().is_some()
+            && self.prepared_update.as_ref() != Some(instance);
+        if disrupts && !is_downloading {
             self.observed.in_maintenance.insert(instance.clone());
             self.observed.awaiting_balancer.remove(instance);
         }
@@ -224,6 +229,15 @@ impl<W: World> Reconciler<W> {
         let template = group.occupied(instance).map_or(group.target, |it| it.template);
         let known = group.template_of(template).clone();
         let description = self.described(group, &known, slot, instance);
+        if let Some(update) = mark.disruptive_update().filter(|_| what == Upkeep::Update) {
+            return self.continue_disruption(instance, update, (template, known), description);
+        }
+        let ordered =
+            mark.restart_ordered.filter(|_| what == Upkeep::Restart && mark.asked == Some(Asked::Restart));
+        let reboot = ordered.map(|ordered| AgentRequest::Reboot {
+            ordered,
+            may_have_begun: ordered < self.observed.leading_since,
+        });
         // A member that does not work may be unable to drain, and needs its restart most.
         let must_drain = group.occupied(instance).is_some_and(|it| it.is_ready());
         let instance = instance.clone();
@@ -234,12 +248,19 @@ impl<W: World> Reconciler<W> {
             if disrupts {
                 super::holds::until_released(&replica, &instance).await;
             }
-            let _passage = gate.enter().await;
+            let passage = gate.enter().await;
             // It may have been paused while this waited.
             let paused = replica.published().state.group(&id).is_none_or(|group| group.paused.is_some());
             let ended = if paused {
                 Some(Err("the group was paused".to_owned()))
             } else {
+                let check_is_wanted = || {
+                    let group =
+                        replica.published().state.group(&id).cloned().filter(|it| it.paused.is_none());
+                    let is_wanted =
+                        group.is_some_and(|it| it.care.mark(&instance).asked == Some(Asked::Restart));
+                    is_wanted.ok_or_else(|| "the restart was cancelled".to_owned())
+                };
                 let calls = async {
                     if drains {
                         let drained = world.drain_if_able(&known, &description, &lease).await;
@@ -250,11 +271,18 @@ impl<W: World> Reconciler<W> {
                                 Ok(())
                             }
                         })?;
-                        let asked =
-                            replica.published().state.group(&id).and_then(|it| it.care.mark(&instance).asked);
-                        if asked != Some(Asked::Restart) {
-                            return Err("the restart was cancelled".to_owned());
+                        check_is_wanted()?;
+                    }
+                    let mut _passage = passage;
+                    if let Some(request) = reboot {
+                        // The machine may be the leader's own, whose manager waits for open calls before it stops.
+                        drop(_passage);
+                        if reboot_by_agent(&*world, &known, &instance, request, &lease, check_is_wanted)
+                            .await?
+                        {
+                            return Ok(());
                         }
+                        _passage = gate.enter().await;
                     }
                     world.tend(&known, &description, what, &lease).await
                 };

@@ -126,7 +126,7 @@ impl Service {
             cluster.resolved.entry(key).or_insert(value);
         }
 
-        let mut warnings = Vec::from_iter(resolve_keys(&mut cluster, old, &inputs.ssh_keys)?);
+        resolve_keys(&mut cluster, old, &inputs.ssh_keys)?;
         if !resolved::is_complete(&cluster) {
             return Err(Error::new(
                 Code::Conflict,
@@ -137,7 +137,9 @@ impl Service {
         if !asks_plugins && cluster_file::is_release_missing(&cluster, false) {
             return Err(needs_operator("the Kubernetes release has to be looked up"));
         }
-        warnings.extend(cluster_file::resolve_versions(name, &mut cluster, profile.features, false).await?);
+        let mut warnings = Vec::from_iter(
+            cluster_file::resolve_versions(name, &mut cluster, profile.features, false).await?,
+        );
         if asks_plugins {
             cluster.resolved = provider.resolve(&query(spec, &cluster)).await.map_err(failed)?;
         }
@@ -184,12 +186,12 @@ impl Service {
 }
 
 /// Changes the keys in `Resolved` only together with `Access.SSHKey`, because each operator has another file at the same path.
-/// `sent` is empty if the client has not read the files. Returns a warning.
-fn resolve_keys(cluster: &mut Cluster, old: &Cluster, sent: &str) -> Result<Option<String>, Error> {
+/// `sent` is empty if the client has not read the files.
+fn resolve_keys(cluster: &mut Cluster, old: &Cluster, sent: &str) -> Result<(), Error> {
     let entries = &cluster.access.ssh_keys;
     let is_edited = *entries != old.access.ssh_keys;
     let text = match sent {
-        "" if !is_edited => return Ok(None),
+        "" if !is_edited => return Ok(()),
         "" if entries.iter().all(|entry| is_key_text(entry)) => &entries.join("\n"),
         "" => {
             return Err(mistake("Access.SSHKey: the managers cannot read a file of yours")
@@ -200,16 +202,20 @@ fn resolve_keys(cluster: &mut Cluster, old: &Cluster, sent: &str) -> Result<Opti
     let keys = AuthorizedKey::parse_all(text).map_err(|error| mistake(format!("Access.SSHKey {error}")))?;
     let lines = Vec::from_iter(keys.iter().map(ToString::to_string));
     // Another order is no reason to replace a machine.
-    let stored = BTreeSet::from_iter(cluster.resolved.get(SSH_KEY).into_iter().flat_map(|it| it.lines()));
-    if stored == lines.iter().map(String::as_str).collect() {
-        return Ok(None);
+    let stored = cluster.resolved.get(SSH_KEY).and_then(|it| AuthorizedKey::parse_all(it).ok());
+    if BTreeSet::from_iter(stored.iter().flatten().map(ToString::to_string))
+        == lines.iter().cloned().collect()
+    {
+        return Ok(());
     }
     if !is_edited {
-        let warning = "the key file in Access.SSHKey differs from the cluster's key, and is ignored; to change the key, set Access.SSHKey to another path";
-        return Ok(Some(warning.to_owned()));
+        // Ignoring the file would leave a leaked key in place, and taking it could lock out the other operators.
+        return Err(mistake("Access.SSHKey: the key file differs from the cluster's key").remedy(
+            "write the public key's text in Access.SSHKey, or another path; list the cluster's key too if it should stay; nothing was changed",
+        ));
     }
     cluster.resolved.insert(SSH_KEY.to_owned(), lines.join("\n"));
-    Ok(None)
+    Ok(())
 }
 
 /// The manifests that the client has sent, and the stored ones of the other add-ons whose path is unchanged.
@@ -246,4 +252,30 @@ pub(super) fn in_terms_of_file(error: Error, request: &pb::ApplyObjectsRequest) 
     let lines = Vec::from_iter(error.objections.iter().filter_map(line));
     let error = Error { objections: Vec::new(), ..error };
     if lines.is_empty() { error } else { Error { what: lines.join("\n"), cause: String::new(), ..error } }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const OLD: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+    const NEW: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB";
+
+    fn with_key_file(path: &str) -> Cluster {
+        let mut cluster = Cluster::from_properties(&json!({"Access": {"SSHKey": path}}));
+        cluster.resolved.insert(SSH_KEY.to_owned(), OLD.to_owned());
+        cluster
+    }
+
+    #[test]
+    fn another_key_is_refused_at_the_same_path_and_taken_at_another() {
+        let old = with_key_file("a.pub");
+        assert!(resolve_keys(&mut old.clone(), &old, &format!("{OLD} a comment")).is_ok());
+        assert!(resolve_keys(&mut old.clone(), &old, NEW).unwrap_err().what.contains("differs"));
+        let mut moved = with_key_file("b.pub");
+        resolve_keys(&mut moved, &old, NEW).unwrap();
+        assert_eq!(moved.resolved[SSH_KEY], NEW);
+    }
 }

@@ -8,6 +8,7 @@ use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::forecast::{Step, Verb, Why, forecast};
 use model::observed::{ListingHistory, Scope, View};
+use model::remediation::Effect;
 use model::{
     Allocation, Change, GroupId, GroupSpec, InstanceRef, Listing, LogIndex, Observed, PluginName, Revision,
     Slot, Spec, State, Timestamp,
@@ -170,6 +171,9 @@ impl Service {
             };
         };
         planned.actions = foretold.steps.iter().map(planned_action).collect();
+        if asks_plugins {
+            self.name_causes(state, spec, &mut planned.actions).await;
+        }
         planned.truncated = foretold.truncated;
         planned.promoted_after = foretold.promoted_after.unwrap_or_default();
         planned.takes_ms = foretold.takes.map(|it| it.0);
@@ -188,7 +192,7 @@ impl Service {
     }
 
     /// Which members change while they run: their flavor says so, and changes nothing for it.
-    async fn in_place(&self, state: &State, id: &GroupId) -> BTreeMap<(Revision, Revision), bool> {
+    async fn in_place(&self, state: &State, id: &GroupId) -> BTreeMap<(Revision, Revision), Effect> {
         let mut told = BTreeMap::new();
         let Some(group) = state.group(id) else { return told };
         let new = &group.template().template.flavor;
@@ -280,6 +284,7 @@ fn healing(actions: &[pb::PlannedAction]) -> String {
         ("start", "starting"),
         ("replace", "replacing"),
         ("update", "updating"),
+        ("drain-update", "draining and updating"),
         ("destroy", "destroying"),
     ];
     let count = |verb: &str| actions.iter().filter(|it| it.verb == verb).count();

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::command::Declaration;
+use model::remediation::Effect;
 use model::state::Danger;
 use model::{GroupSpec, GroupState, Revision, Spec, State};
 
 use super::set::{ChangeSet, Endangered};
 use crate::service::Service;
 use crate::service::volumes::Losses;
-use crate::world::World;
 
 impl Service {
     /// Brings the record of every group up to date that the change declares or may prune.
@@ -75,7 +75,7 @@ impl Service {
                 && asks_plugins
             {
                 if let Entry::Vacant(entry) = in_place.entry(template) {
-                    entry.insert(self.is_updated_in_place(group, template, spec).await);
+                    entry.insert(self.effect(group, template, spec).await != Effect::Replace);
                 }
                 if in_place[&template] {
                     continue;
@@ -84,12 +84,6 @@ impl Service {
             destroyed.insert(instance);
         }
         destroyed
-    }
-
-    async fn is_updated_in_place(&self, group: &GroupState, template: Revision, spec: &GroupSpec) -> bool {
-        let old = &group.template_of(template).template.flavor;
-        group.differs_by_flavor_from(template, &spec.template)
-            && self.world.can_update(&spec.id, old, &spec.template.flavor).await == Ok(true)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use api::{Code, Error, proto as pb};
 use model::command::GroupVersion;
 use model::objects::change::PruneRequest;
-use model::objects::cluster::is_cluster;
+use model::objects::cluster::{Requirement, is_cluster};
 use model::objects::takeover::Renames;
 use model::problem::excerpt;
 use model::{Actor, Answer, GroupId, RequestId, Spec, State};
@@ -163,7 +163,7 @@ impl Service {
         let state = &*stored;
         let allow_missing = set.allows_missing_plugins;
         spelling::conform(state, &mut set, self.about.plugin_schemas)?;
-        let cluster = Box::pin(self.check_cluster(state, &mut set)).await?;
+        let mut cluster = Box::pin(self.check_cluster(state, &mut set)).await?;
         let keys = prune::select(state, &set);
         let mut groups = set.groups;
         let waits = self.check_groups(state, &mut groups, allow_missing, asks_plugins).await?;
@@ -178,7 +178,17 @@ impl Service {
         importer.add_to_groups(&mut groups, &set.takeovers).await?;
         importer.add_to_resources(&mut set.objects, &renames, &set.takeovers).await?;
         let endangered = self.endangered(state, &groups, asks_plugins).await;
+        let mut downtime =
+            if asks_plugins { self.downtime(state, &groups).await } else { Default::default() };
+        if let Some(object) = set.objects.iter().find(|it| is_cluster(&it.spec.key)) {
+            let downtime = std::mem::take(&mut downtime);
+            if !object.confirmed.contains(&Requirement::Downtime) {
+                downtime.refusal().map_or(Ok(()), Err)?;
+            }
+            cluster.needs.extend(downtime.need());
+        }
         let mut checked = Checked {
+            downtime,
             groups,
             waits,
             objects: set.objects,
@@ -247,7 +257,7 @@ impl Service {
             // A spec with `Min` and `Max` sets no size that an autoscaler could undo.
             let is_safe = spec.size_limits.keeps_size || pruned.any(|(key, _)| Some(key) == autoscaler);
             let of_size = sizes::autoscaler_warning(&checked.base.state, spec).filter(|_| !is_safe);
-            of_script.into_iter().chain(of_size).collect()
+            of_script.into_iter().chain(of_size).chain(checked.downtime.warning(spec.id.as_str())).collect()
         });
         all.collect()
     }

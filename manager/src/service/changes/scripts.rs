@@ -11,11 +11,17 @@ use crate::service::Service;
 const MAX_CONCURRENT_SCRIPTS: usize = 4;
 
 impl Service {
-    /// For each group, the warning about its rendered boot script, if any.
-    pub(super) async fn script_warnings(&self, checked: &Checked) -> Vec<Option<String>> {
+    /// For each group, the warnings about its rendered boot script, and those of its flavor.
+    pub(super) async fn script_warnings(&self, checked: &Checked) -> Vec<Vec<String>> {
         let mut pending = Vec::new();
         for (item, waits) in checked.groups.iter().zip(&checked.waits) {
-            pending.push(async move { self.world.check_script(item.spec.as_group().filter(|_| waits.is_none())?).await }.boxed());
+            let warnings = async move {
+                let Some(spec) = item.spec.as_group().filter(|_| waits.is_none()) else { return Vec::new() };
+                let (of_script, of_flavor) =
+                    tokio::join!(self.world.check_script(spec), self.world.change_warnings(spec));
+                of_script.into_iter().chain(of_flavor).collect()
+            };
+            pending.push(warnings.boxed());
         }
         stream::iter(pending).buffered(MAX_CONCURRENT_SCRIPTS).collect().await
     }

@@ -126,6 +126,8 @@ pub(crate) struct Checked {
     pub(super) origin: Origin,
     pub(super) secrets: Vec<(SecretName, Secret)>,
     pub(super) needs: Vec<pb::Need>,
+    /// Of groups that are declared without their cluster. A cluster has a need for it instead.
+    pub(super) downtime: super::effects::Downtime,
     pub(super) prune: Option<PruneRequest>,
     pub(super) pruned: Option<pb::PrunePlan>,
     pub(super) renames: Renames,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use model::plugin::Guarantees;
+use model::remediation::Effect;
 use model::{Health, InstanceId, Slot};
 
 use super::Tabletop;
@@ -93,7 +94,7 @@ pub(super) struct Script {
     next_health: BTreeMap<InstanceId, VecDeque<Health>>,
     pub(super) rejections: Vec<Rejection>,
     /// Whether its flavors can change what runs.
-    pub(super) updates: bool,
+    pub(super) updates: Effect,
 }
 
 impl Script {
@@ -113,7 +114,7 @@ impl Script {
             health: BTreeMap::new(),
             next_health: BTreeMap::new(),
             rejections: Vec::new(),
-            updates: false,
+            updates: Effect::Replace,
         }
     }
 
@@ -218,7 +219,7 @@ impl Tabletop {
 
     /// A change of the flavor's part takes effect in instances that run.
     pub(crate) fn updates(&self) {
-        self.tell(|script| script.updates = true);
+        self.tell(|script| script.updates = Effect::Live);
     }
 
     /// Its plugins say this against every spec.

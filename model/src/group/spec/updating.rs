@@ -181,6 +181,11 @@ impl Updating {
         self.healthy_deadline.unwrap_or(HEALTHY_WITHIN)
     }
 
+    /// How long an update with a drain may take on one member.
+    pub fn disruptive_update_timeout(&self) -> Millis {
+        self.healthy_deadline.unwrap_or(HEALTHY_WITHIN.max(Millis::seconds(600)))
+    }
+
     /// How long a rollout may go without a member that became ready: its deadline, and as long as it has to wait for the
     /// gate and for its monitor.
     pub fn progress_within(&self) -> Millis {

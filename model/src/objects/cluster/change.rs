@@ -37,8 +37,8 @@ pub enum Requirement {
     AccessKeyStored,
     /// The backup key has been exported.
     BackupKeySaved,
-    /// The client gives the running machines the new rules of their own firewall.
-    FirewallUpdated,
+    /// The user accepts that a service stops while its machine is updated. It depends on the members, so the leader checks it.
+    Downtime,
 }
 
 /// Who can tell that a [`Requirement`] is met.
@@ -60,7 +60,7 @@ impl Requirement {
         Self::BackupStorageChecked,
         Self::AccessKeyStored,
         Self::BackupKeySaved,
-        Self::FirewallUpdated,
+        Self::Downtime,
     ];
 
     /// Its name in the API and in the log.
@@ -73,7 +73,7 @@ impl Requirement {
             Self::BackupStorageChecked => "backup-storage-checked",
             Self::AccessKeyStored => "access-key-stored",
             Self::BackupKeySaved => "backup-key-saved",
-            Self::FirewallUpdated => "firewall-updated",
+            Self::Downtime => "downtime",
         }
     }
 
@@ -83,11 +83,8 @@ impl Requirement {
 
     pub fn confirmed_by(self) -> ConfirmedBy {
         match self {
-            Self::SingleControlPlane | Self::RemoveBackupStorage => ConfirmedBy::User,
-            Self::SshKeyChecked
-            | Self::HostsDistributed
-            | Self::BackupStorageChecked
-            | Self::FirewallUpdated => ConfirmedBy::Client,
+            Self::SingleControlPlane | Self::RemoveBackupStorage | Self::Downtime => ConfirmedBy::User,
+            Self::SshKeyChecked | Self::HostsDistributed | Self::BackupStorageChecked => ConfirmedBy::Client,
             Self::AccessKeyStored | Self::BackupKeySaved => ConfirmedBy::State,
         }
     }
@@ -106,7 +103,7 @@ impl Requirement {
             Self::BackupStorageChecked => "the new Backups.To has to be checked",
             Self::AccessKeyStored => "the bucket in Backups.To needs an access key, and none is stored",
             Self::BackupKeySaved => "no backup can be read without the backup key, which has not been saved",
-            Self::FirewallUpdated => "the firewalls of the running machines need the new addresses",
+            Self::Downtime => "the change stops a service that cannot move to another machine",
         }
     }
 }
@@ -135,10 +132,7 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
         Requirement::BackupStorageChecked => moves_backups && new.backup_storage().is_some(),
         Requirement::AccessKeyStored => moves_backups && has_bucket,
         Requirement::BackupKeySaved => moves_backups && new.backups.is_some(),
-        Requirement::FirewallUpdated => {
-            old.has_host_firewall()
-                && (new.access.from != old.access.from || new.node_ranges() != old.node_ranges())
-        }
+        Requirement::Downtime => false,
     };
     Ok(Requirement::ALL.into_iter().filter(applies).collect())
 }
@@ -195,6 +189,7 @@ fn fixed_fields(cluster: &Cluster) -> Vec<(&'static str, String)> {
         ("Provider.Location", provider.location.clone().unwrap_or_default()),
         ("Provider.Options", Vec::from_iter(options).join(", ")),
         ("Provider.Network", provider.network().to_string()),
+        ("Provider.Mesh", provider.mesh.unwrap_or(cluster.has_mesh()).to_string()),
     ];
     fields.extend(cluster.orchestrator.ranges().into_iter().map(|(name, it)| (name, it.to_string())));
     if let Orchestrator::Kubernetes { has_cni, .. } = cluster.orchestrator {

@@ -9,6 +9,7 @@ use super::timeline::Timeline;
 use crate::answer::{Admission, Answer};
 use crate::command::{Actor, Change, Command, Manager};
 use crate::group::intent::{Intent, Outcome, Reason, Task};
+use crate::group::remediation::Effect;
 use crate::group::report::{Fact, Report};
 use crate::group::spec::HealthGate;
 use crate::group::took::Took;
@@ -119,12 +120,15 @@ impl<'a> Rehearsal<'a> {
         if let Some(group) = self.state.group(self.id).cloned() {
             for (slot, instance) in group.outdated() {
                 let change = group.occupied(instance).map(|it| (it.template, group.target));
-                if change.is_some_and(|it| self.provider.observed.in_place.get(&it) == Some(&true)) {
-                    let known = self.provider.named(instance);
-                    self.timeline.add(Verb::Update, Some(slot), known, Why::Outdated, false);
-                } else {
-                    self.replace(&group, slot, instance, false);
-                }
+                let verb = match change.and_then(|it| self.provider.observed.in_place.get(&it)) {
+                    Some(Effect::Live) => Verb::Update,
+                    Some(Effect::Drain) => Verb::DrainUpdate,
+                    Some(Effect::Replace) | None => {
+                        self.replace(&group, slot, instance, false);
+                        continue;
+                    }
+                };
+                self.timeline.add(verb, Some(slot), self.provider.named(instance), Why::Outdated, false);
             }
         }
         let Timeline { steps, promoted_after, waited, .. } = self.timeline;
@@ -173,6 +177,9 @@ impl<'a> Rehearsal<'a> {
         for (slot, instance) in &plan.updating {
             self.foretell(Verb::Update, Some(slot), Some(instance), Why::Outdated);
         }
+        if let Some((slot, instance)) = &plan.draining_for_update {
+            self.foretell(Verb::DrainUpdate, Some(slot), Some(instance), Why::Outdated);
+        }
         for instance in &plan.retire {
             self.retire(instance);
         }
@@ -198,8 +205,9 @@ impl<'a> Rehearsal<'a> {
         self.timeline.end_batch(before, &self.took(group));
         self.perform(&intents);
         if !plan.update.is_empty() {
-            let template = group.target;
-            let done = plan.update.iter().map(|it| Fact::Updated { instance: it.clone(), template });
+            let updated = plan.update.iter().filter_map(|it| group.occupied(it));
+            let done =
+                updated.map(|it| Fact::Updated { instance: it.instance.clone(), template: it.template });
             let report = Report::new(ObjectKey::group(self.id), group.revision, TERM).with_facts(done);
             self.apply(Change::Report(report));
         }

@@ -43,6 +43,8 @@ pub enum Verb {
     Replace,
     /// Its flavor brings an instance that runs to the group's template.
     Update,
+    /// The same while the instance is drained.
+    DrainUpdate,
     Destroy,
     /// An unhealthy member with volumes leaves its slot, and is not destroyed.
     Preserve,
@@ -90,6 +92,7 @@ impl Verb {
             Verb::Create => "create",
             Verb::Replace => "replace",
             Verb::Update => "update",
+            Verb::DrainUpdate => "drain-update",
             Verb::Destroy => "destroy",
             Verb::Preserve => "preserve",
             Verb::Repeat => "repeat",

@@ -31,7 +31,13 @@ impl Timeline {
             Verb::Create => took.a_new_one(),
             Verb::Replace => took.a_replacement(),
             Verb::Destroy => took.ending,
-            Verb::Adopt | Verb::Preserve | Verb::Update | Verb::Repeat | Verb::Label | Verb::Start => None,
+            Verb::Adopt
+            | Verb::Preserve
+            | Verb::Update
+            | Verb::DrainUpdate
+            | Verb::Repeat
+            | Verb::Label
+            | Verb::Start => None,
         });
         self.waited = self.waited + slowest.max().unwrap_or_default();
         self.batch += u32::from(self.steps.len() > before);

@@ -176,7 +176,8 @@ impl Planner<'_> {
     fn check_ready(&mut self, member: &RunningMember<'_>) {
         let Some(sample) = self.sample_of(member) else { return };
         let is_verdict = (sample.streak >= HEALTH_AGREES || self.is_flapping(member))
-            && self.observed.restarting.as_ref() != Some(member.instance);
+            && self.observed.restarting.as_ref() != Some(member.instance)
+            && !self.is_excused_by_update(member.instance);
         match sample.health {
             Health::Unhealthy if is_verdict => {
                 self.plan.unhealthy.push((member.slot.clone(), member.instance.clone(), sample.since));

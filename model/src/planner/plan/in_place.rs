@@ -2,7 +2,8 @@
 
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
-use crate::ids::Revision;
+use crate::group::remediation::Effect;
+use crate::ids::{InstanceRef, Revision};
 use crate::limits::{HEALTH_EVERY, LONGEST_CALL};
 use crate::planner::observed::Backoff;
 use crate::time::Timestamp;
@@ -11,13 +12,17 @@ impl<'a> Planner<'a> {
     /// Whether members of this template are updated to the target while they run; none until their flavor has answered. That is possible
     /// only if the templates differ in nothing but the flavor's properties.
     pub(super) fn known_in_place(&self, template: Revision) -> Option<bool> {
+        self.known_effect(template).map(|it| it != Effect::Replace)
+    }
+
+    fn known_effect(&self, template: Revision) -> Option<Effect> {
         if !self.group.differs_by_flavor(template) {
-            return Some(false);
+            return Some(Effect::Replace);
         }
         // A replica of 0.5.0 would ignore an update to other `FallbackTypes`.
         let [old, new] = [template, self.group.target].map(|it| &self.group.template_of(it).template);
         if self.observed.bounds.level < 5 && old.instance != new.instance {
-            return Some(false);
+            return Some(Effect::Replace);
         }
         self.observed.in_place.get(&(template, self.group.target)).copied()
     }
@@ -40,14 +45,16 @@ impl<'a> Planner<'a> {
     }
 
     /// Takes those out of the outdated members that change while they run, and begins with as many as may be replaced, the
-    /// sick first; how many more may be replaced after that. Of two in a slot one goes first.
+    /// sick first; how many more may be replaced after that. Of two in a slot one goes first. At most one of them is drained.
     pub(super) fn begin_updates(&mut self, outdated: &mut Vec<RunningMember<'a>>, mut room: usize) -> usize {
         let mut free = self.group.updated_at_once().saturating_sub(self.group.updating_now());
         let (changed, rest): (Vec<_>, Vec<_>) = std::mem::take(outdated)
             .into_iter()
             .partition(|it| self.is_updated_in_place(it.template) != Some(false));
         *outdated = rest;
-        for old in self.in_replacement_order(changed) {
+        let (drained, live): (Vec<_>, Vec<_>) =
+            changed.into_iter().partition(|it| self.known_effect(it.template) == Some(Effect::Drain));
+        for old in self.in_replacement_order(live) {
             // One that is being updated goes on to the next template in its own place.
             let has_place = self.group.is_updating(old.instance);
             let may = room > 0 && (free > 0 || has_place) && self.group.may_update(old.slot, old.instance);
@@ -56,7 +63,46 @@ impl<'a> Planner<'a> {
                 self.plan.updating.push((old.slot.clone(), old.instance.clone()));
             }
         }
+        if room > 0 && free > 0 && self.begin_disruptive_update(drained) {
+            // No replacement begins before the state shows that this member is away.
+            return 0;
+        }
         room
+    }
+
+    /// Returns whether the update of one of these members begins.
+    fn begin_disruptive_update(&mut self, outdated: Vec<RunningMember<'a>>) -> bool {
+        let destroys = self.plan.actions.iter().any(|it| it.destroys_in().is_some());
+        if outdated.is_empty() || destroys || self.hold().is_some() || self.group.has_disruption() {
+            return false;
+        }
+        if let Some(turn) = self.observed.bounds.turn.clone() {
+            self.wait_once(Wait::Turn { turn });
+            // A change of another group does not wake this group's loop.
+            self.wake(self.now + HEALTH_EVERY);
+            return false;
+        }
+        let candidates = self.in_replacement_order(outdated);
+        // The state has only verdicts, which lag behind the latest health checks.
+        let is_doubtful = |it: &&RunningMember<'_>| it.is_ready() && (!self.serves(it) || self.is_silent(it));
+        let doubtful = Vec::from_iter(self.running.iter().filter(is_doubtful).map(|it| it.instance));
+        let next = candidates.iter().find(|it| {
+            self.group.may_disrupt(it.slot, it.instance)
+                && self.observed.awaited_listing.is_none()
+                && doubtful.iter().all(|other| *other == it.instance)
+                && !self.is_still_updating(it)
+        });
+        match next {
+            Some(old) => self.plan.draining_for_update = Some((old.slot.clone(), old.instance.clone())),
+            None => self.wait_once(Wait::OthersAway { slot: candidates[0].slot.clone() }),
+        }
+        next.is_some()
+    }
+
+    /// Whether the member may fail its health checks, because an update is restarting its components.
+    pub(super) fn is_excused_by_update(&self, instance: &InstanceRef) -> bool {
+        let update = self.group.care.mark(instance).disruptive_update();
+        update.is_some_and(|it| self.now < it.since + self.group.spec.updating.disruptive_update_timeout())
     }
 
     /// Whether a call that was to bring it to a third template may still take effect.
@@ -80,7 +126,12 @@ impl<'a> Planner<'a> {
     /// Has those brought to their template that were promised it.
     pub(super) fn update(&mut self) {
         let marked = self.group.care.marks.iter().filter(|(_, mark)| mark.is_updating());
-        for (instance, _) in marked {
+        for (instance, mark) in marked {
+            // Such an update runs to its end whatever the target is now, because the member may be drained.
+            if mark.disruptive_update().is_some() {
+                self.continue_disruptive_update(instance);
+                continue;
+            }
             let is_wanted =
                 |it: &RunningMember<'_>| it.instance == instance && it.template == self.group.target;
             if !self.running.iter().any(is_wanted) {
@@ -94,6 +145,22 @@ impl<'a> Planner<'a> {
                 self.wake(self.now + HEALTH_EVERY);
                 self.plan.update.push(instance.clone());
             }
+        }
+    }
+
+    fn continue_disruptive_update(&mut self, instance: &InstanceRef) {
+        let Some(member) = self.running.iter().find(|it| it.instance == instance).cloned() else { return };
+        let began = self.mark_of(&member).disruptive_update().map(|it| it.since);
+        let latest = self.observed.held_off.get(instance).filter(|it| Some(it.until) >= began);
+        let message = latest.map(|it| it.message.clone()).unwrap_or_default();
+        self.plan.waits.push(Wait::Updating {
+            slot: member.slot.clone(),
+            instance: instance.id.clone(),
+            message,
+        });
+        if self.held_off(instance).is_none() {
+            self.wake(self.now + HEALTH_EVERY);
+            self.plan.update.push(instance.clone());
         }
     }
 }

@@ -66,7 +66,8 @@ impl<'a> Planner<'a> {
 
     /// Reports a new member that was not ready within `HealthyDeadline`, or became unhealthy while it was observed.
     fn check_deadline(&mut self, member: &RunningMember<'a>) {
-        if !self.is_under_test(member) || self.has_outlived_an_update(member) {
+        let is_disrupted = self.mark_of(member).disruptive_update().is_some();
+        if !self.is_under_test(member) || self.has_outlived_an_update(member) && !is_disrupted {
             return;
         }
         let (rollout, deadline) = (&self.group.rollout, self.group.spec.updating.healthy_within());
@@ -78,6 +79,7 @@ impl<'a> Planner<'a> {
             at >= rollout.since && (bakes || self.monitor_end(member).is_some_and(|end| at <= end))
         };
         let (from, timeout) = match member.health {
+            _ if is_disrupted => (began, self.group.spec.updating.disruptive_update_timeout()),
             Verdict::Ready if updated.is_some_and(|it| !it.done) => {
                 let has_failed =
                     self.observed.failed_updates.get(member.instance).is_some_and(|at| *at > began);
@@ -111,7 +113,8 @@ impl<'a> Planner<'a> {
     /// A rollout cannot complete while members are in an unreachable zone. That says nothing about the template, so the deadline
     /// begins again after the outage.
     fn check_progress(&mut self, rolls_back: bool) {
-        if self.running.iter().any(|it| it.unreachable) {
+        // An update with a drain has a deadline of its own.
+        if self.running.iter().any(|it| it.unreachable || self.is_excused_by_update(it.instance)) {
             return;
         }
         let updating = &self.group.spec.updating;
@@ -171,6 +174,7 @@ impl<'a> Planner<'a> {
         }
         self.plan.actions.retain(|it| matches!(it, Action::Repeat { .. }));
         self.plan.updating.clear();
+        self.plan.draining_for_update = None;
         self.plan.findings.retain(is_failure);
         self.plan.replaced = None;
         let obstacle = self.obstacle();

@@ -100,7 +100,11 @@ impl<'a> Planner<'a> {
         let mark = self.mark_of(member);
         let is_restarting = mark.needs_activation && !member.is_ready();
         let back_at = mark.restarted.unwrap_or_default() + RESTART_GRACE;
+        let is_updated = mark.disruptive_update().is_some();
         match mark.order()? {
+            // The update drains and activates the member itself. A restart may be what a hung member needs.
+            Asked::Drain | Asked::Activate if is_updated => None,
+            Asked::Restart if is_updated && member.is_ready() => None,
             Asked::Abandoned if member.is_ready() => None,
             // A restarted member gets work again when it is back, or after a while, because its health may depend on that work.
             Asked::Activate if is_restarting && self.now < back_at => {

@@ -276,6 +276,7 @@ impl<'a> Planner<'a> {
         self.is_to_be_drained(instance)
             || self.observed.restarting.as_ref() == Some(instance)
             || self.group.care.mark(instance).needs_activation
+            || self.group.care.mark(instance).disruptive_update().is_some()
     }
 
     pub(super) fn has_failed(&self, member: &RunningMember<'_>) -> bool {

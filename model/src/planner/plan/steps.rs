@@ -48,6 +48,8 @@ pub struct Plan {
     pub activate: Vec<InstanceRef>,
     /// Members whose in-place update begins.
     pub updating: Vec<(Slot, InstanceRef)>,
+    /// The member whose update begins with a drain.
+    pub draining_for_update: Option<(Slot, InstanceRef)>,
     /// Members whose flavor still has to apply an in-place update.
     pub update: Vec<InstanceRef>,
     /// Templates about which the flavor is asked whether it can update their members in place.
@@ -180,6 +182,8 @@ impl Plan {
         report.facts.extend(self.returned.iter().cloned().map(|instance| Fact::Returned { instance }));
         let updating = self.updating.iter().cloned();
         report.facts.extend(updating.map(|(slot, instance)| Fact::Updating { slot, instance }));
+        let draining = self.draining_for_update.clone();
+        report.facts.extend(draining.map(|(slot, instance)| Fact::DrainingForUpdate { slot, instance }));
         report.facts.extend(self.replaced.map(Fact::AllReplaced));
         report.facts.extend(findings.into_iter().map(about_rollout));
         report.facts.extend(self.stop_first.map(Fact::StopFirst));
@@ -241,6 +245,7 @@ impl Plan {
             && self.returned.is_empty()
             && self.findings.is_empty()
             && self.updating.is_empty()
+            && self.draining_for_update.is_none()
             && self.waits.iter().all(Wait::is_at_rest)
     }
 }

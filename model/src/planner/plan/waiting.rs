@@ -6,6 +6,7 @@ use crate::group::remediation::Breaker;
 use crate::group::rollout::{Cause, Phase};
 use crate::ids::{InstanceId, IntentId, PluginName, Slot};
 use crate::planner::observed::{InstanceState, Observed, RunStatus, Trouble};
+use crate::state::bounds::Turn;
 use crate::time::{Millis, Timestamp};
 
 /// Why a group does not move on.
@@ -104,6 +105,11 @@ pub enum Wait {
     /// The leading manager has asked the plugin in the spec's `Flavor` section whether it can apply a change
     /// to running members without replacing them. If the wait persists, check that plugin.
     Compare { flavor: PluginName, message: String },
+    /// A member is being updated with a drain. The message says what the update waits for.
+    Updating { slot: Slot, instance: InstanceId, message: String },
+    /// An update has to drain a member, and waits for another pool of the cluster. The wait does not count toward
+    /// `Updating.ProgressDeadline`. If that pool's rollout has stopped, run `infrakit why` on it.
+    Turn { turn: Turn },
     /// A member is due to be restarted, drained or destroyed, but taking it out of service now would leave
     /// too few members available. Wait for the other members, or return drained members to service with
     /// `infrakit instance activate`.
@@ -243,6 +249,8 @@ impl Wait {
             Wait::Protected { .. } => "Protected",
             Wait::Drained { .. } => "Drained",
             Wait::Compare { .. } => "ComparisonAwaited",
+            Wait::Updating { .. } => "UpdatingWithDrain",
+            Wait::Turn { .. } => "OtherPoolFirst",
             Wait::OthersAway { .. } => "OthersAway",
             Wait::NotRunning { state, .. } if state.status == RunStatus::Starting => "Starting",
             Wait::NotRunning { .. } => "NotRunning",
@@ -317,6 +325,8 @@ impl Wait {
             | Wait::Protected { .. }
             | Wait::Drained { .. }
             | Wait::Compare { .. }
+            | Wait::Updating { .. }
+            | Wait::Turn { .. }
             | Wait::Held { .. }
             | Wait::Draining { .. }
             | Wait::OthersAway { .. }
@@ -347,6 +357,7 @@ impl Wait {
             Wait::Settling { intent, .. } => intent.to_string(),
             Wait::Backoff { slot, .. }
             | Wait::Tried { slot, .. }
+            | Wait::Updating { slot, .. }
             | Wait::Operator { slot, .. }
             | Wait::Health { slot, .. }
             | Wait::Unhealthy { slot, .. }
@@ -376,6 +387,7 @@ impl Wait {
             | Wait::ExclusiveAttachment
             | Wait::Window { .. }
             | Wait::Held { .. }
+            | Wait::Turn { .. }
             | Wait::Unsettled { .. }
             | Wait::Canary { .. }
             | Wait::Monitor { .. }
@@ -397,7 +409,7 @@ impl Wait {
             | Wait::Manager { .. }
             | Wait::Plugin { is_throttled: false, .. }
             | Wait::Validation { .. } => true,
-            Wait::Overdue { replaced: true, .. } | Wait::Held { .. } => false,
+            Wait::Overdue { replaced: true, .. } | Wait::Held { .. } | Wait::Turn { .. } => false,
             Wait::Maintenance { is_overdue, .. } => *is_overdue,
             wait => wait.is_at_rest() && wait.until().is_none(),
         }
@@ -425,6 +437,7 @@ impl Wait {
             | Wait::ExclusiveAttachment
             | Wait::Window { .. }
             | Wait::Held { .. }
+            | Wait::Turn { .. }
             | Wait::Unsettled { .. }
             | Wait::Tried { .. }
             | Wait::DataMissing { .. }

@@ -256,3 +256,11 @@ fn the_capacity_follows_the_node_mask_the_cni_and_the_network() {
         assert!(expected.map_or(message.is_empty(), |it| message.contains(it)), "{workers}: {message}");
     }
 }
+
+#[test]
+fn the_key_of_the_mesh_cannot_be_removed() {
+    let mut machine = with_cluster(5);
+    let name = SecretName::new(crate::objects::cluster::MESH_SECRET);
+    machine.apply(Change::SetSecret { name: name.clone(), value: Secret::new(&b"dummy"[..]) });
+    assert!(refusal(&mut machine, Change::RemoveSecret { name }).contains("cluster/prod"));
+}

@@ -271,6 +271,29 @@ impl Flavors for Combo {
         Ok(all)
     }
 
+    async fn warnings(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        let mut all = Vec::new();
+        for child in self.children(properties)? {
+            all.extend(child.flavor.warnings(&child.properties).await.map_err(of_child(&child.name))?);
+        }
+        Ok(all)
+    }
+
+    async fn upkeep(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        let mut all = Vec::new();
+        for child in self.children(properties)? {
+            all.extend(child.flavor.upkeep(&child.properties).await.map_err(of_child(&child.name))?);
+        }
+        Ok(all)
+    }
+
+    async fn check_workloads(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        for child in self.children(properties)? {
+            child.flavor.check_workloads(&child.properties, instance).await.map_err(of_child(&child.name))?;
+        }
+        Ok(())
+    }
+
     async fn sources(&self, properties: &Opaque, allocation: &Allocation) -> Result<Vec<Source>, Error> {
         let mut all = Vec::new();
         for child in self.children(properties)? {

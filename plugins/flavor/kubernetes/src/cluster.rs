@@ -173,7 +173,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The addresses at which a control-plane machine may be running.
-    fn known_addresses(&self) -> Vec<IpAddr> {
+    pub(crate) fn known_addresses(&self) -> Vec<IpAddr> {
         if let Some(roster) = self.roster() {
             return match self.is_established() {
                 true => [self.last_voters().to_vec(), roster.addresses_beside(self.last_voters())].concat(),

@@ -1,10 +1,12 @@
-//! The kubeadm settings with which one new control-plane machine can break the whole cluster, although it works itself.
+//! The kubeadm settings with which one new control-plane machine can break the whole cluster, although it works itself,
+//! and those that only the first machine reads.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use types::Problem;
 use types::problem::excerpt;
 
+use crate::machine::short_hash;
 use crate::properties::{Properties, problem};
 
 const DEFAULT_ETCD_QUOTA: u64 = 2 << 30;
@@ -14,6 +16,9 @@ pub(crate) struct ClusterSettings {
     /// An API server accepts the service-account tokens of all these issuers. Which one it uses depends on kubeadm's release.
     issuers: Vec<String>,
     etcd_quota: u64,
+    /// A hash of `Kubeadm.KubeProxyConfiguration`, if that is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kube_proxy: Option<String>,
 }
 
 fn flag_values<'a>(component: &'a Value, name: &'a str) -> impl DoubleEndedIterator<Item = &'a str> {
@@ -33,7 +38,22 @@ impl ClusterSettings {
         let quota = flag_values(&all["etcd"]["local"], "quota-backend-bytes").next_back();
         // A negative quota means none.
         let quota = quota.and_then(|it| it.parse::<i64>().ok()).filter(|it| *it != 0);
-        Self { issuers, etcd_quota: quota.map_or(DEFAULT_ETCD_QUOTA, |it| it.try_into().unwrap_or(u64::MAX)) }
+        let etcd_quota = quota.map_or(DEFAULT_ETCD_QUOTA, |it| it.try_into().unwrap_or(u64::MAX));
+        let proxy = &properties.fields.kubeadm.kube_proxy_configuration;
+        let mut sorted = Value::Object(proxy.clone());
+        sorted.sort_all_objects();
+        Self { issuers, etcd_quota, kube_proxy: (!proxy.is_empty()).then(|| short_hash(&sorted.to_string())) }
+    }
+
+    pub(crate) fn kube_proxy_problem(&self, running: &[Self]) -> Option<Problem> {
+        let is_changed = !running.is_empty() && running.iter().all(|it| it.kube_proxy != self.kube_proxy);
+        is_changed.then(|| {
+            problem(
+                "Kubeadm.KubeProxyConfiguration",
+                "a change has no effect once the cluster exists",
+                "keep it as it was; edit the ConfigMap kube-system/kube-proxy, and restart that DaemonSet",
+            )
+        })
     }
 
     /// The issuers of a running template are always accepted, so that a rollout can be reverted.

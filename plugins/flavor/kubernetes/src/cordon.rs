@@ -53,6 +53,10 @@ fn undo_exclusion(node: &Node, patch: &mut Value) {
     }
 }
 
+pub(crate) fn is_in_maintenance(node: &Node) -> bool {
+    node.annotations().contains_key(WAS_CORDONED)
+}
+
 /// A repeated call keeps what the first one has recorded.
 pub(crate) fn enter_maintenance(node: &Node) -> Value {
     let is_cordoned = node.spec.as_ref().and_then(|it| it.unschedulable) == Some(true);

@@ -13,7 +13,7 @@ use crate::version::release;
 
 const NAME: &str = "coredns";
 /// On a control-plane Node: the tag that its kubeadm chooses, which respects `dns.imageTag`.
-const TAG_ANNOTATION: &str = "infrakit.io/coredns";
+pub(crate) const TAG_ANNOTATION: &str = "infrakit.io/coredns";
 
 /// The command with which a joining machine sets the annotation.
 pub(crate) fn announcement() -> String {

@@ -18,11 +18,12 @@ use crate::api::{ApiServer, timed};
 use crate::cluster::Cluster;
 use crate::cordon::{
     CORDONED, DETACHING_SINCE, DRAINED, DRAINING, EVICTING_SINCE, MAINTAINED, enter_maintenance,
-    leave_maintenance,
+    is_in_maintenance, leave_maintenance,
 };
 use crate::load_balancers;
 use crate::machine::{Machine, belongs_to_node, readiness};
 use crate::properties::{Properties, Role};
+use crate::recovery::{self, WORKLOADS_BEFORE};
 
 /// A broken CSI driver must not block replacements. The plugins of both `CloudProvider`s keep the volumes of a destroyed machine.
 const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
@@ -54,7 +55,7 @@ fn held(why: &str) -> String {
     format!("it is {}: {why}", spi::HELD_BY_WORKLOADS)
 }
 
-fn has_ended(pod: &Pod) -> bool {
+pub(crate) fn has_ended(pod: &Pod) -> bool {
     matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
 
@@ -319,7 +320,12 @@ impl Cluster<'_> {
 
     pub(crate) async fn enter_maintenance(&self, machine: &Machine) -> Result<(), Unfinished> {
         let api = self.api().await?;
-        let mut patch = enter_maintenance(&api.node(&machine.node).await?.unwrap_or_default());
+        let node = api.node(&machine.node).await?.unwrap_or_default();
+        let mut patch = enter_maintenance(&node);
+        if !is_in_maintenance(&node) {
+            let baseline = recovery::baseline(&api, &machine.node).await?;
+            patch["metadata"]["annotations"][WORKLOADS_BEFORE] = baseline.into();
+        }
         if self.role == Role::Worker {
             patch["metadata"]["annotations"][MAINTAINED] = "true".into();
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use k8s_openapi::jiff::Timestamp;
+use spi::steps::Step;
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
@@ -21,7 +22,7 @@ use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
 use crate::volumes::{Storage, node_names};
-use crate::{encryption, kubeconfig, topology};
+use crate::{encryption, kubeconfig, recovery, topology, update};
 
 /// The managers wait 15 s for a call. A reply after that would lose its explanation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(13);
@@ -109,6 +110,7 @@ impl Cluster<'_> {
                 own.map(topology::running_settings).unwrap_or_default(),
             );
             problems.extend(new.issuer_problem(&running));
+            problems.extend(new.kube_proxy_problem(&running));
             if new.lowers_quota(&running)
                 && let Ok(clients) = self.clients()
             {
@@ -296,7 +298,23 @@ impl Flavors for Flavor {
         // A new machine would do nothing about an entry that was removed, or moved to `AddOns`.
         from.fields.kube_add_ons.retain(|it| to.fields.kube_add_ons.contains(it));
         let evicts = Declared::by(&to, self.role).evicts_pods_of(&Declared::by(&from, self.role));
+        update::apply_in_place(&mut from, &to);
         Ok(!evicts && from.for_machines() == to.for_machines())
+    }
+
+    async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        Ok(update::steps(self.role, &Properties::read(properties)?))
+    }
+
+    async fn warnings(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        Ok(self.cluster(properties)?.removed_api_warnings().await)
+    }
+
+    async fn check_workloads(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let cluster = self.cluster(properties)?;
+        let machine = machine(instance)?;
+        let check = async { recovery::check(&cluster.api().await?, &machine.node).await };
+        step(format!("the workloads of the Node {} have not recovered", machine.node), check).await
     }
 
     async fn update(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {

@@ -9,19 +9,21 @@ use types::boot::ADDRESS_CHECK;
 use types::versions::VERSIONS;
 
 use crate::properties::{Network, Properties};
+use crate::registries;
 use crate::script::Step;
 
-const COMMON: &str = include_str!("install/common.sh");
+pub(crate) const COMMON: &str = include_str!("install/common.sh");
 const ADDRESS: &str = include_str!("install/address.sh");
-const DOWNLOAD: &str = include_str!("install/download.sh");
+pub(crate) const DOWNLOAD: &str = include_str!("install/download.sh");
 const RUNTIME: &str = include_str!("install/runtime.sh");
+const FIRST_RUNTIME: &str = include_str!("install/first_runtime.sh");
 const PACKAGES: &str = include_str!("install/packages.sh");
 const PROBE: &str = include_str!("install/probe.sh");
 const SYSTEM: &str = include_str!("install/system.sh");
-const PROGRAMS: &str = include_str!("install/programs.sh");
+pub(crate) const PROGRAMS: &str = include_str!("install/programs.sh");
 const KUBELET: &str = include_str!("install/kubelet.sh");
 const CONTAINERD: &str = include_str!("install/containerd.sh");
-const WITHOUT_PROXY: &str = include_str!("install/without_proxy.sh");
+pub(crate) const WITHOUT_PROXY: &str = include_str!("install/without_proxy.sh");
 /// The last minor version whose kubeadm requires the program `conntrack`.
 const LAST_WITH_CONNTRACK: u32 = 31;
 
@@ -34,7 +36,7 @@ pub(crate) struct Installation<'a> {
     pub(crate) image_repository: Option<&'a str>,
 }
 
-fn assignments(variables: &[(&str, &str)]) -> String {
+pub(crate) fn assignments(variables: &[(&str, &str)]) -> String {
     variables.iter().map(|(name, value)| format!("{name}={}\n", shell_quote(value))).collect()
 }
 
@@ -63,6 +65,26 @@ fn runtime_variables(properties: &Properties) -> String {
         ])
 }
 
+/// The shell functions that download and install `Install.Runtime`, with all that they need.
+pub(crate) fn runtime_functions(properties: &Properties) -> String {
+    let runtime = properties.fields.install.runtime.clone().unwrap_or_default();
+    let variables = assignments(&[("mirror", runtime.mirror()), ("checksums", &lines(&runtime.checksums()))]);
+    [&variables, &runtime_variables(properties), COMMON, WRITE_FILE, DOWNLOAD, RUNTIME].concat()
+}
+
+/// The variables of [`PROGRAMS`], except for its destination `bin`.
+pub(crate) fn program_variables(properties: &Properties) -> String {
+    let install = &properties.fields.install;
+    let version = properties.version.to_string();
+    let release = format!("{}/", version.trim_start_matches('v'));
+    assignments(&[
+        ("version", &version),
+        ("mirror", install.mirror()),
+        ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
+        ("built_in", &lines(VERSIONS.checksums.iter().filter(|(key, _)| key.starts_with(&release)))),
+    ])
+}
+
 /// A script for [`spi::PROBE_TAG`].
 pub(crate) fn probe(properties: &Properties) -> String {
     let install = &properties.fields.install;
@@ -88,18 +110,19 @@ impl Installation<'_> {
         let subnets = format!("{},{}", network.pod_subnet, network.service_subnet);
         let direct = format!("{},{},{subnets}", network.api_address(), servers.join(","));
         let runtime = runtime_variables(properties);
-        let release = format!("{}/", version.trim_start_matches('v'));
-        let built_in = lines(VERSIONS.checksums.iter().filter(|(key, _)| key.starts_with(&release)));
+        let write = |(path, text): &(String, String)| {
+            format!("printf %s {} | write_file {} 600\n", shell_quote(text), shell_quote(path))
+        };
+        let mirrors = String::from_iter(registries::mirror_files(install).iter().map(write));
         let mut steps = Vec::from_iter(self.address_check());
         steps.push(step(
             "install packages",
             &[("programs", &programs.join(" "))],
             &[&runtime, COMMON, WRITE_FILE, APT_INSTALL, PACKAGES],
         ));
-        steps.extend(install.runtime.iter().map(|it| {
-            let variables = [("mirror", it.mirror()), ("checksums", &lines(&it.checksums()))];
-            step("install containerd", &variables, &[&runtime, COMMON, WRITE_FILE, DOWNLOAD, RUNTIME])
-        }));
+        if install.runtime.is_some() {
+            steps.push(step("install containerd", &[], &[&runtime_functions(properties), FIRST_RUNTIME]));
+        }
         steps.extend([
             step(
                 "prepare the system",
@@ -109,25 +132,21 @@ impl Installation<'_> {
             step(
                 "install Kubernetes",
                 &[
-                    ("version", &version),
-                    ("mirror", install.mirror()),
-                    ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
-                    ("built_in", &built_in),
+                    ("bin", "/usr/local/bin"),
                     ("node", self.node),
                     ("cloud", properties.fields.cloud_provider.map_or("", |it| it.name())),
                     ("control_plane", servers.first().map_or("", String::as_str)),
                 ],
-                &[COMMON, WRITE_FILE, DOWNLOAD, PROGRAMS, KUBELET],
+                &[&program_variables(properties), COMMON, WRITE_FILE, DOWNLOAD, PROGRAMS, KUBELET],
             ),
             step(
                 "configure containerd",
                 &[
                     ("version", &version),
                     ("repository", self.image_repository.unwrap_or_default()),
-                    ("registries", &lines(&install.registry_mirrors)),
                     ("direct", &direct),
                 ],
-                &[COMMON, WRITE_FILE, CONTAINERD],
+                &[COMMON, WRITE_FILE, &mirrors, CONTAINERD],
             ),
             // The script has its own retries. `||` directly after it would turn off its `set -e`.
             step(

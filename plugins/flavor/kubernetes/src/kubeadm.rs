@@ -9,6 +9,9 @@ use crate::properties::{Properties, Role};
 const API_VERSION: &str = "kubeadm.k8s.io/v1beta4";
 /// Where the boot script writes its files.
 pub(crate) const DIRECTORY: &str = "/etc/kubernetes/infrakit";
+/// The file with `Kubeadm.KubeletConfiguration`.
+pub(crate) const KUBELET_PATCH: &str =
+    "/etc/kubernetes/infrakit/patches/kubeletconfiguration-infrakit+merge.json";
 
 /// How a machine registers as a Node.
 pub(crate) struct Registration<'a> {

@@ -41,6 +41,9 @@ mod properties;
 mod proxies;
 mod quantity;
 mod record;
+mod recovery;
+mod registries;
+mod removed_apis;
 mod review;
 mod roster;
 mod script;
@@ -50,6 +53,7 @@ mod stale_nodes;
 #[cfg(test)]
 mod tests;
 mod topology;
+mod update;
 mod version;
 mod volumes;
 mod watch;
@@ -90,5 +94,6 @@ pub fn plugin() -> Plugin {
         .updating()
         .with_workloads()
         .with_volumes()
+        .with_steps()
         .with_dry_runs()
 }

@@ -8,7 +8,7 @@ mod problems;
 mod runtime;
 
 pub(crate) use add_ons::AddOnSource;
-pub(crate) use install::PROGRAMS;
+pub(crate) use install::{Install, PROGRAMS};
 pub(crate) use problems::problem;
 
 use std::collections::BTreeMap;
@@ -46,7 +46,8 @@ pub(crate) struct Fields {
     #[serde(rename = "KubeClusterID")]
     cluster: Option<String>,
     /// The Kubernetes release, such as `1.34.3`; 1.31 or later. Without `BootService`, the machines must have kubeadm and the
-    /// kubelet in this release. Changing the version upgrades the group by replacing its machines.
+    /// kubelet in this release. With the agent, a newer version is installed in place, on one drained machine at a time.
+    /// Any other change of the version replaces the machines.
     version: Option<String>,
     /// Makes new machines fetch their boot steps and keys from the managers, and install containerd and Kubernetes on Debian or
     /// Ubuntu. Set it to `{}` for the defaults.
@@ -56,8 +57,8 @@ pub(crate) struct Fields {
     pub(crate) hardened: bool,
     /// For a hardened control plane: the `rules` of the audit policy, in place of the default ones.
     pub(crate) audit_rules: Vec<serde_json::Map<String, serde_json::Value>>,
-    /// With `BootService`: mirrors and checksums for the installation.
-    pub(crate) install: install::Install,
+    /// With `BootService`: mirrors, logins and checksums for the installation.
+    pub(crate) install: Install,
     /// For the control plane: the address of a load balancer or a DNS name for the API servers, as `HOST:PORT`. By default, each
     /// machine runs HAProxy on 127.0.0.1:7443 as a local proxy to all API servers. The endpoint cannot be changed later.
     endpoint: Option<String>,
@@ -177,9 +178,10 @@ pub(crate) struct Kubeadm {
     pub(crate) init_configuration: Map<String, Value>,
     /// Fields of the JoinConfiguration, which all other machines use.
     pub(crate) join_configuration: Map<String, Value>,
-    /// Fields of the KubeletConfiguration of this group's machines.
+    /// Fields of the KubeletConfiguration of this group's machines. With the agent, a change drains each machine and restarts
+    /// its kubelet. `failSwapOn`, `cpuManagerPolicy` and `memoryManagerPolicy` replace the machines.
     pub(crate) kubelet_configuration: Map<String, Value>,
-    /// For the control plane: fields of the KubeProxyConfiguration. They are used only when the cluster is created.
+    /// For the control plane: fields of the KubeProxyConfiguration. They cannot be changed later.
     pub(crate) kube_proxy_configuration: Map<String, Value>,
     /// kubeadm's patch files for static pods, by file name, such as `kube-apiserver+strategic.yaml`.
     pub(crate) patches: BTreeMap<String, String>,

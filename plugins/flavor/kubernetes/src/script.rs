@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde_json::Value;
 use template::shell_quote;
 
-use crate::kubeadm::DIRECTORY;
+use crate::kubeadm::{DIRECTORY, KUBELET_PATCH};
 use crate::machine::address_placeholder;
 use crate::properties::{PROXY_PORT, Properties};
 
@@ -71,8 +71,10 @@ impl Script<'_> {
         self.files.extend(patches);
         if !fields.kubeadm.kubelet_configuration.is_empty() {
             let patch = Value::Object(fields.kubeadm.kubelet_configuration.clone()).to_string();
-            self.files.push((format!("{DIRECTORY}/patches/kubeletconfiguration-infrakit+merge.json"), patch));
+            self.files.push((KUBELET_PATCH.to_owned(), patch));
         }
+        // A repeated `kubeadm init` empties the kubelet's directory, and writes these files again.
+        self.files.extend(crate::registries::login_file(&fields.install));
         let mut finish = String::new();
         if self.follows {
             self.files.push((format!("{DIRECTORY}/follow.sh"), kit::boot::minify(FOLLOW)));

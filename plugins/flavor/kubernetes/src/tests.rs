@@ -17,6 +17,7 @@ mod membership;
 mod nodes;
 mod readiness;
 mod serving_certificates;
+mod updates;
 mod validation;
 mod volumes;
 mod workloads;

@@ -118,6 +118,14 @@ pub(crate) fn name(service: &models::Service) -> &str {
     service.spec.as_ref().and_then(|it| it.name.as_deref()).unwrap_or_default()
 }
 
+pub(crate) fn task_template(service: &models::Service) -> Option<&models::TaskSpec> {
+    service.spec.as_ref()?.task_template.as_ref()
+}
+
+pub(crate) fn forced_updates(service: &models::Service) -> u64 {
+    task_template(service).and_then(|it| it.force_update).unwrap_or_default()
+}
+
 /// A task of a service of so many replicas: who succeeds it has the same place.
 pub(crate) type Place = (String, i64);
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use spi::steps::{Content, Step};
 use template::shell_quote;
 
-use crate::install::MIRRORS;
+use crate::install::{CONFIG_FILE, MIRRORS};
 
 const RELOAD: &str = r#"kill -HUP "$(cat /var/run/docker.pid 2>/dev/null || pidof dockerd)""#;
 
@@ -16,7 +16,7 @@ pub(crate) fn step(labels: &BTreeMap<String, String>, mirrors: Vec<String>) -> S
     let check = format!("expected={}\n{}", shell_quote(&expected), include_str!("daemon_config.sh"));
     let lists = BTreeMap::from([("labels".to_owned(), labels), (MIRRORS.to_owned(), mirrors)]);
     let name = "Docker's labels and registry mirrors";
-    let mut step = Step::new(name, "/etc/docker/daemon.json", Content::JsonLists(lists));
+    let mut step = Step::new(name, CONFIG_FILE, Content::JsonLists(lists));
     step.reload = RELOAD.to_owned();
     step.check = check;
     step

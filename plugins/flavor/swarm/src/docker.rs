@@ -1,6 +1,6 @@
 //! An engine by its real API.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future::Future;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -8,16 +8,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bollard::Docker;
 use bollard::errors::Error as Fault;
-use bollard::models::{Service, Task};
+use bollard::models::{ConfigSpec, Service, Task};
 use bollard::query_parameters::{
-    DeleteNodeOptionsBuilder, InspectNetworkOptions, ListServicesOptions, ListTasksOptionsBuilder,
-    ListVolumesOptions, UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
+    DeleteNodeOptionsBuilder, InspectNetworkOptions, ListConfigsOptionsBuilder, ListServicesOptions,
+    ListTasksOptionsBuilder, ListVolumesOptions, UpdateNodeOptionsBuilder, UpdateServiceOptionsBuilder,
+    UpdateSwarmOptionsBuilder,
 };
 use parking_lot::Mutex;
 
 use crate::address::Address;
 use crate::convert::{self, Place};
-use crate::engine::{About, Engine, EngineVolumes, Node, NodeSpec, Role, Schedule, Swarm, Tasks, Trouble};
+use crate::engine::{
+    About, Engine, EngineVolumes, Labels, Node, NodeSpec, Role, Schedule, Swarm, Tasks, Trouble,
+};
 use crate::script::PORT;
 use crate::{tls, token};
 
@@ -88,10 +91,6 @@ impl Remote {
     /// All services, as the API has them.
     pub(crate) async fn services(&self) -> Result<Vec<serde_json::Value>, Trouble> {
         Ok(self.list_services().await?.iter().filter_map(|it| serde_json::to_value(it).ok()).collect())
-    }
-
-    async fn list_services(&self) -> Result<Vec<Service>, Trouble> {
-        self.ask(|docker| async move { docker.list_services(None::<ListServicesOptions>).await }).await
     }
 
     async fn list_tasks(&self, filters: HashMap<&str, Vec<&str>>) -> Result<Vec<Task>, Trouble> {
@@ -227,6 +226,43 @@ impl Engine for Remote {
         let options = UpdateNodeOptionsBuilder::default().version(version as i64).build();
         let spec = convert::node_spec(spec);
         self.ask(|docker| async move { docker.update_node(node, spec, options).await }).await
+    }
+
+    async fn list_services(&self) -> Result<Vec<Service>, Trouble> {
+        self.ask(|docker| async move { docker.list_services(None::<ListServicesOptions>).await }).await
+    }
+
+    async fn notes(&self, prefix: &str) -> Result<BTreeMap<String, Labels>, Trouble> {
+        let options =
+            ListConfigsOptionsBuilder::default().filters(&HashMap::from([("name", vec![prefix])])).build();
+        let configs = self.ask(|docker| async move { docker.list_configs(Some(options)).await }).await?;
+        let specs = configs.into_iter().filter_map(|it| it.spec);
+        Ok(specs.filter_map(|it| Some((it.name?, it.labels?.into_iter().collect()))).collect())
+    }
+
+    async fn add_note(&self, name: &str, labels: &Labels) -> Result<(), Trouble> {
+        let spec = ConfigSpec {
+            name: Some(name.to_owned()),
+            labels: Some(labels.clone().into_iter().collect()),
+            // A config cannot be empty. This is a line feed in Base64.
+            data: Some("Cg==".to_owned()),
+            templating: None,
+        };
+        self.ask(|docker| async move { docker.create_config(spec).await.map(drop) }).await
+    }
+
+    async fn remove_note(&self, name: &str) -> Result<(), Trouble> {
+        self.ask(|docker| async move { docker.delete_config(name).await }).await
+    }
+
+    async fn force_update(&self, service: &Service) -> Result<(), Trouble> {
+        let id = service.id.as_deref().unwrap_or_default();
+        let version = service.version.as_ref().and_then(|it| it.index).unwrap_or_default();
+        let options = UpdateServiceOptionsBuilder::default().version(version as _).build();
+        let mut spec = service.spec.clone().unwrap_or_default();
+        spec.task_template.get_or_insert_default().force_update = Some(convert::forced_updates(service) + 1);
+        // Without credentials, the service keeps its registry login.
+        self.ask(|docker| async move { docker.update_service(id, spec, options, None).await.map(drop) }).await
     }
 
     async fn remove(&self, node: &str) -> Result<(), Trouble> {

@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 
 use crate::engine::{Availability, Engine, Node, NodeSpec, Role, State, Tasks, Trouble};
 use crate::verdict::Who;
-use crate::{pinning, quorum};
+use crate::{convert, maintenance, pinning, quorum};
 
 /// How long a call works on it: callers wait for 15 s, and ask again.
 const CALL: Duration = Duration::from_secs(12);
@@ -32,12 +32,16 @@ const SINCE: &str = "infrakit_drained";
 const MAINTAINED: &str = "infrakit_maintained";
 /// The label with the availability to which a node returns after its maintenance, unless that is `active`.
 const RETURNS_TO: &str = "infrakit_returns_to";
+/// The label with the time since when a node is paused, so that replicas move away before its drain.
+const PAUSED: &str = "infrakit_paused";
 
 /// Whether a user has drained or paused the node with Docker, also if a drain of ours has followed.
 pub(crate) fn is_drained_by_user(node: &Node) -> bool {
     match node.spec.availability {
         Availability::Active => false,
-        Availability::Pause => true,
+        Availability::Pause => {
+            !node.spec.labels.contains_key(PAUSED) || node.spec.labels.contains_key(RETURNS_TO)
+        }
         Availability::Drain => began(node).is_none() || node.spec.labels.contains_key(RETURNS_TO),
     }
 }
@@ -78,24 +82,32 @@ impl<'a> Drain<'a> {
                     State::Down | State::Unknown => return Err(no_ready_node()),
                     State::Ready => {}
                 }
-                if node.spec.availability != Availability::Drain {
-                    self.refuse_fork(&node).await?;
-                }
-                let mut spec = node.spec.clone();
-                spec.labels.insert(MAINTAINED.to_owned(), "true".to_owned());
-                if since(&node).is_none() && spec.availability != Availability::Active {
-                    let name = if spec.availability == Availability::Pause { "pause" } else { "drain" };
-                    spec.labels.insert(RETURNS_TO.to_owned(), name.to_owned());
-                }
-                if spec.labels != node.spec.labels {
-                    self.change(&node, &spec).await?;
+                let has_begun = match node.spec.availability {
+                    Availability::Active => false,
+                    Availability::Pause => node.spec.labels.contains_key(PAUSED),
+                    Availability::Drain => is_marked && since(&node).is_some(),
+                };
+                if !has_begun {
+                    self.begin_maintenance(&node).await?;
                     continue;
+                }
+                if node.spec.availability == Availability::Pause {
+                    if !self.spread(&node).await? {
+                        continue;
+                    }
+                    self.refuse_fork(&node).await?;
                 }
                 let left = self.left(&node).await?;
                 let is_over = self.is_over(&node, left);
                 // What fits nowhere else, such as a task that is bound to this node, comes back with it.
                 if left == Left::Nothing || left == Left::Elsewhere && is_over {
                     return Ok(());
+                }
+                if left == Left::Elsewhere {
+                    let schedule = self.answer(|| self.engine.schedule()).await?;
+                    if maintenance::only_bound_tasks_wait(&schedule, &node) {
+                        return Ok(());
+                    }
                 }
                 if is_over {
                     let waits_for = self.waits_for.lock().clone();
@@ -107,6 +119,50 @@ impl<'a> Drain<'a> {
             }
         })
         .await
+    }
+
+    /// Records what runs, and pauses or drains the node in the same write.
+    async fn begin_maintenance(&self, node: &Node) -> Result<(), Error> {
+        if node.spec.availability != Availability::Drain {
+            self.refuse_fork(node).await?;
+        }
+        let schedule = self.answer(|| self.engine.schedule()).await?;
+        let mut spec = node.spec.clone();
+        spec.labels.insert(MAINTAINED.to_owned(), "true".to_owned());
+        match spec.availability {
+            Availability::Active => spec.labels.remove(RETURNS_TO),
+            Availability::Pause => spec.labels.insert(RETURNS_TO.to_owned(), "pause".to_owned()),
+            Availability::Drain if since(node).is_some() => None,
+            Availability::Drain => spec.labels.insert(RETURNS_TO.to_owned(), "drain".to_owned()),
+        };
+        maintenance::record(&schedule, node, &mut spec);
+        if spec.availability == Availability::Drain || maintenance::concentrated(&schedule, node).is_empty() {
+            set_drained(&mut spec);
+        } else {
+            spec.availability = Availability::Pause;
+            spec.labels.remove(SINCE);
+            spec.labels.insert(PAUSED.to_owned(), jiff::Timestamp::now().to_string());
+        }
+        self.change(node, &spec).await
+    }
+
+    /// A drain stops all replicas of a node together, but a rolling update moves them in turn. Returns whether the drain may begin.
+    async fn spread(&self, node: &Node) -> Result<bool, Error> {
+        let schedule = self.answer(|| self.engine.schedule()).await?;
+        let services = maintenance::still_concentrated(&schedule, node);
+        let Some((first, _)) = services.first() else { return Ok(true) };
+        let waits_for = format!("service `{}` runs only on {} so far", convert::name(first), name(node));
+        if age(node, PAUSED).is_none_or(|it| it >= self.patience) {
+            tracing::warn!(node = %node.id, "{waits_for}; draining the node nevertheless");
+            return Ok(true);
+        }
+        for (service, _) in services.iter().filter(|(_, is_updated)| !is_updated) {
+            if let Err(trouble) = self.engine.force_update(service).await {
+                self.passes(trouble, node).await?;
+            }
+        }
+        self.pause(waits_for).await;
+        Ok(false)
     }
 
     /// Fails if a drain would start a task elsewhere without its data. Swarm has already moved the tasks of a node that is down.
@@ -141,7 +197,7 @@ impl<'a> Drain<'a> {
                     self.pause(format!("{} has not reconnected to the Swarm yet", name(&node))).await;
                     continue;
                 }
-                if since(&node).is_none() && !node.spec.labels.contains_key(RETURNS_TO) {
+                if [SINCE, PAUSED, RETURNS_TO].iter().all(|it| !node.spec.labels.contains_key(*it)) {
                     return Ok(());
                 }
                 let mut spec = node.spec.clone();
@@ -151,6 +207,7 @@ impl<'a> Drain<'a> {
                     None => Availability::Active,
                 };
                 spec.labels.remove(SINCE);
+                spec.labels.remove(PAUSED);
                 self.change(&node, &spec).await?;
             }
         })
@@ -251,8 +308,7 @@ impl<'a> Drain<'a> {
     async fn left(&self, node: &Node) -> Result<Left, Error> {
         if node.spec.availability != Availability::Drain || since(node).is_none() {
             let mut spec = node.spec.clone();
-            spec.availability = Availability::Drain;
-            spec.labels.insert(SINCE.to_owned(), jiff::Timestamp::now().to_string());
+            set_drained(&mut spec);
             self.change(node, &spec).await?;
             return Ok(Left::Unknown);
         }
@@ -387,13 +443,25 @@ enum Left {
     Unknown,
 }
 
+fn set_drained(spec: &mut NodeSpec) {
+    spec.availability = Availability::Drain;
+    spec.labels.insert(SINCE.to_owned(), jiff::Timestamp::now().to_string());
+    spec.labels.remove(PAUSED);
+}
+
 fn began(node: &Node) -> Option<jiff::Timestamp> {
     node.spec.labels.get(SINCE)?.parse().ok()
 }
 
-/// For how long it has been drained. Another clock wrote this: a time that is far off counts as long ago.
+/// For how long it has been drained.
 fn since(node: &Node) -> Option<Duration> {
-    Some(jiff::Timestamp::now().duration_since(began(node)?).unsigned_abs())
+    age(node, SINCE)
+}
+
+/// The age of the time in a label. Another clock wrote it, so a time that is far off counts as long ago.
+fn age(node: &Node, label: &str) -> Option<Duration> {
+    let time = node.spec.labels.get(label)?.parse().ok()?;
+    Some(jiff::Timestamp::now().duration_since(time).unsigned_abs())
 }
 
 /// How many tasks are told by name.

@@ -11,6 +11,8 @@ use spi::{Class, Error};
 
 use crate::token::JoinToken;
 
+pub(crate) type Labels = BTreeMap<String, String>;
+
 /// An engine: a way into its Swarm. All calls end within seconds.
 #[async_trait]
 pub(crate) trait Engine: Send + Sync + 'static {
@@ -37,6 +39,19 @@ pub(crate) trait Engine: Send + Sync + 'static {
 
     /// Changes the spec of a node, if this version is its newest.
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble>;
+
+    /// Replaces the tasks of a service by a rolling update, like `docker service update --force`, unless the service has changed.
+    async fn force_update(&self, service: &Service) -> Result<(), Trouble>;
+
+    async fn list_services(&self) -> Result<Vec<Service>, Trouble>;
+
+    /// The labels of the configs whose names have this prefix, by name.
+    async fn notes(&self, prefix: &str) -> Result<BTreeMap<String, Labels>, Trouble>;
+
+    /// Creates a config that has only labels. Fails if the name is taken.
+    async fn add_note(&self, name: &str, labels: &Labels) -> Result<(), Trouble>;
+
+    async fn remove_note(&self, name: &str) -> Result<(), Trouble>;
 
     /// Removes a node that is no manager, running or not. One that is gone counts as removed.
     async fn remove(&self, node: &str) -> Result<(), Trouble>;

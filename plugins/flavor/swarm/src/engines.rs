@@ -14,11 +14,11 @@ use crate::config::Config;
 use crate::docker::Remote;
 use crate::drain::Drain;
 use crate::engine::{Engine, Node, Role, State};
-use crate::link;
 use crate::overlays::Overlays;
 use crate::properties::Properties;
 use crate::rotation::Issued;
 use crate::verdict::Who;
+use crate::{inheritance, link};
 
 /// What both flavors share.
 pub(crate) struct Engines {
@@ -40,6 +40,8 @@ pub(crate) struct Known {
     lost: Mutex<BTreeMap<String, Lost>>,
     /// The links of the instances whose nodes have been in the Swarm.
     joined: Mutex<BTreeSet<String>>,
+    /// The links of the instances that have nothing left to inherit.
+    heirs: Mutex<BTreeSet<String>>,
 }
 
 /// How many of them are remembered. Then all are forgotten, and whoever is removed within 15 minutes of its making may count as
@@ -102,6 +104,21 @@ impl Known {
             overlays: Overlays::default(),
             lost: Mutex::default(),
             joined: Mutex::default(),
+            heirs: Mutex::default(),
+        }
+    }
+
+    /// The next health check repeats an attempt that has failed.
+    pub(crate) async fn inherit_once(&self, instance: &Description) {
+        let Some(link) = link::of(&instance.tags).filter(|it| !self.heirs.lock().contains(it)) else {
+            return;
+        };
+        if inheritance::inherit(&*self.engine, &instance.tags).await.is_ok() {
+            let mut heirs = self.heirs.lock();
+            if heirs.len() >= MOST_JOINED {
+                heirs.clear();
+            }
+            heirs.insert(link);
         }
     }
 

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use types::Description;
 
 use crate::engine::{
-    About, Availability, Engine, EngineVolumes, Manager, Membership, Node, NodeSpec, Role, Schedule, State,
-    Swarm, Tasks, Trouble,
+    About, Availability, Engine, EngineVolumes, Labels, Manager, Membership, Node, NodeSpec, Role, Schedule,
+    State, Swarm, Tasks, Trouble,
 };
 use crate::link;
 use crate::token::JoinToken;
@@ -42,7 +42,10 @@ pub(crate) struct World {
     pub(crate) services: Vec<Service>,
     /// The tasks of `services`. They do not move.
     pub(crate) history: Vec<Task>,
+    /// The service of each forced update.
+    pub(crate) forced: Vec<String>,
     pub(crate) volumes: EngineVolumes,
+    pub(crate) notes: BTreeMap<String, Labels>,
     /// The node of the engine itself.
     pub(crate) own: String,
     pub(crate) membership: Membership,
@@ -71,6 +74,8 @@ impl Default for World {
             starts: 0,
             services: Vec::new(),
             history: Vec::new(),
+            forced: Vec::new(),
+            notes: BTreeMap::new(),
             volumes: EngineVolumes { volumes: Vec::new(), is_complete: true },
             own: String::new(),
             membership: Membership::Manager,
@@ -154,7 +159,9 @@ impl Fake {
 impl World {
     /// Creates or updates a service, and adds a running task on a node.
     pub(crate) fn deploy(&mut self, name: &str, node: &str, spec: Value) {
-        let service = json!({"ID": name, "Spec": {"Name": name, "TaskTemplate": spec}});
+        let replicas = 1 + self.history.iter().filter(|it| it.service_id.as_deref() == Some(name)).count();
+        let mode = json!({"Replicated": {"Replicas": replicas}});
+        let service = json!({"ID": name, "Spec": {"Name": name, "TaskTemplate": spec, "Mode": mode}});
         self.services.retain(|it| it.id.as_deref() != Some(name));
         self.services.push(serde_json::from_value(service).expect("a service"));
         let task = json!({"ServiceID": name, "Slot": 1, "NodeID": node, "Spec": spec,
@@ -276,6 +283,44 @@ impl Engine for Fake {
         }
         found.spec = spec.clone();
         found.version += 1;
+        world.made()
+    }
+
+    async fn list_services(&self) -> Result<Vec<Service>, Trouble> {
+        Ok(self.history().await?.services)
+    }
+
+    async fn notes(&self, prefix: &str) -> Result<BTreeMap<String, Labels>, Trouble> {
+        let mut world = self.world();
+        world.answers()?;
+        Ok(world.notes.clone().into_iter().filter(|(name, _)| name.starts_with(prefix)).collect())
+    }
+
+    async fn add_note(&self, name: &str, labels: &Labels) -> Result<(), Trouble> {
+        let mut world = self.world();
+        world.answers()?;
+        if world.notes.contains_key(name) {
+            return Err(Trouble::Refused(format!("config {name} already exists")));
+        }
+        world.notes.insert(name.to_owned(), labels.clone());
+        world.made()
+    }
+
+    async fn remove_note(&self, name: &str) -> Result<(), Trouble> {
+        let mut world = self.world();
+        world.answers()?;
+        world.notes.remove(name).ok_or(Trouble::Outdated)?;
+        world.made()
+    }
+
+    async fn force_update(&self, service: &Service) -> Result<(), Trouble> {
+        let mut world = self.world();
+        world.answers()?;
+        world.forced.push(crate::convert::name(service).to_owned());
+        for it in world.services.iter_mut().filter(|it| it.id == service.id) {
+            let template = it.spec.get_or_insert_default().task_template.get_or_insert_default();
+            *template.force_update.get_or_insert_default() += 1;
+        }
         world.made()
     }
 

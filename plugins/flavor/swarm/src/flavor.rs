@@ -22,7 +22,10 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
-use crate::{address_pool, hardware, node_labels, pinning, reconnect, volumes, workloads};
+use crate::{
+    address_pool, hardware, inheritance, maintenance, node_labels, pinning, prune, reconnect, volumes,
+    workloads,
+};
 
 /// The flavor of managers or of workers.
 pub(crate) struct Nodes {
@@ -336,6 +339,9 @@ impl Flavors for Nodes {
         {
             return Ok(Verdict::new(Health::Unknown, error.message));
         }
+        if verdict.health == Health::Healthy {
+            known.inherit_once(instance).await;
+        }
         if verdict.health == Health::Healthy
             && let Some(gpus) = &read.gpus
             && let Some(node) = who.among(&nodes).into_iter().find(|it| it.state == State::Ready)
@@ -393,6 +399,13 @@ impl Flavors for Nodes {
         if instance.tags.contains_key(tags::HAS_VOLUMES) {
             drain.check_forks_nothing(&who).await?;
         }
+        // A refusal, as by an engine without configs, must not keep the member.
+        if instance.tags.contains_key(tags::PASSES_LABELS)
+            && let Err(trouble) = inheritance::leave(&*known.engine, &instance.tags).await
+            && trouble.may_pass()
+        {
+            return Err(not_yet(trouble));
+        }
         drain.run(&who).await
     }
 
@@ -429,6 +442,23 @@ impl Flavors for Nodes {
         }
     }
 
+    async fn check_workloads(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let known = self.engines.of(&Properties::read(properties)?)?;
+        // The error of a task that keeps failing is only in the history.
+        let history = known.engine.history().await?;
+        let nodes = Who::is(instance).among(&history.nodes);
+        let Some(node) = nodes.into_iter().find(|it| it.state == State::Ready) else {
+            return Err(not_yet("the instance has no Swarm node in the Ready state"));
+        };
+        maintenance::missing_workload(&history, node, jiff::Timestamp::now())
+            .map_or(Ok(()), |it| Err(not_yet(it)))
+    }
+
+    async fn upkeep(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        let services = self.engines.of(&Properties::read(properties)?)?.engine.list_services().await?;
+        Ok(vec![prune::script(&services)])
+    }
+
     /// The flavor has no scope, so only `infrakit doctor` calls this. The managers' group reports for the whole Swarm.
     async fn review(&self, properties: &Opaque, _: &Allocation) -> Result<Review, Error> {
         let read = Properties::read(properties)?;
@@ -448,6 +478,7 @@ impl Flavors for Nodes {
         let read = Properties::read(properties)?;
         let known = self.engines.of(&read)?;
         for node in Who::is(instance).among(&known.engine.nodes().await?) {
+            node_labels::check_forks_nothing(&*known.engine, node, &read.node_labels).await?;
             node_labels::apply(&*known.engine, node, &read.node_labels).await?;
         }
         Ok(())

@@ -118,6 +118,7 @@ rm -f "$old"
 peer=$(echo "${JOIN%% *}" | sed 's/:[0-9]*$//; s/[][]//g')
 if [ "$ADDRESS" ]; then device=$(ip -o address show to "$ADDRESS" 2>/dev/null | awk '{print $2; exit}')
 else device=$(ip route get "$peer" 2>/dev/null | sed -n 's/.* dev \([^ ]*\).*/\1/p'); fi
+[ ! -e /sys/class/net/ikmesh ] || device=ikmesh # The WireGuard mesh carries the traffic between nodes.
 mtu=$(cat "/sys/class/net/$device/mtu" 2>/dev/null || echo 1500) option=com.docker.network.driver.mtu
 if [ "$mtu" -lt 1500 ] && [ -d /run/systemd/system ] && ! member && dockerd --help | grep -q default-network-opt &&
   ! grep -q '"default-network-opts"[[:space:]]*:' "$file" && ! grep -qsz '^--default-network-opt' "/proc/$(pidof -s dockerd)/cmdline"; then

@@ -69,6 +69,12 @@ pub(crate) fn before(tags: &Tags) -> Vec<String> {
     earlier.filter_map(|it| derived_of(tags, &it.to_string())).collect()
 }
 
+/// The links of those that have the slot of this instance after it.
+pub(crate) fn after(tags: &Tags) -> Vec<String> {
+    let generation = tags.get(tags::GENERATION).and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
+    (1..=REMEMBERED).filter_map(|it| derived_of(tags, &generation.saturating_add(it).to_string())).collect()
+}
+
 /// A slot has one instance of each generation.
 fn derived(tags: &Tags) -> Option<String> {
     derived_of(tags, tags.get(tags::GENERATION)?)

@@ -1,15 +1,12 @@
 //! The property `NodeLabels`. A node records which of its labels are declared, so that labels that were set by hand stay.
 
-use std::collections::BTreeMap;
-
 use spi::{Class, Error};
 
-use crate::engine::{Engine, Node, NodeSpec};
+use crate::engine::{Engine, Labels, Node, NodeSpec};
+use crate::pinning;
 
 /// The node label with the names of the declared labels, separated by spaces.
 const DECLARED: &str = "infrakit_link_declared";
-
-type Labels = BTreeMap<String, String>;
 
 pub(crate) fn is_declared(node: &Node, name: &str) -> bool {
     node.spec.labels.get(DECLARED).is_some_and(|names| names.split(' ').any(|it| it == name))
@@ -40,6 +37,32 @@ fn labelled(node: &Node, declared: &Labels) -> Result<Labels, Error> {
     Ok(labels)
 }
 
+/// Fails if the labels would let Swarm start a task without its data, where that is not possible yet.
+pub(crate) async fn check_forks_nothing(
+    engine: &dyn Engine,
+    node: &Node,
+    declared: &Labels,
+) -> Result<(), Error> {
+    let labels = labelled(node, declared)?;
+    if labels.iter().all(|(name, value)| node.spec.labels.get(name) == Some(value)) {
+        return Ok(());
+    }
+    let mut schedule = engine.schedule().await?;
+    let before = pinning::unpinned_tasks(&schedule);
+    if let Some(changed) = schedule.nodes.iter_mut().find(|it| it.id == node.id) {
+        changed.spec.labels = labels;
+    }
+    let mut after = pinning::unpinned_tasks(&schedule);
+    after.retain(|task| !before.iter().any(|it| it.node_id == task.node_id && it.service == task.service));
+    let Some(task) = after.pop() else { return Ok(()) };
+    let spi::Finding { what, remedy, .. } = task.finding;
+    let why = format!(
+        "swarm: the node {} does not get its new labels, because then {what}; {remedy}",
+        node.hostname
+    );
+    Err(Error::new(Class::Conflict, why))
+}
+
 /// Fails if the node has changed since it was read.
 pub(crate) async fn apply(engine: &dyn Engine, node: &Node, declared: &Labels) -> Result<(), Error> {
     let labels = labelled(node, declared)?;
@@ -56,6 +79,20 @@ mod tests {
 
     fn labels(pairs: &[(&str, &str)]) -> Labels {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[tokio::test]
+    async fn a_label_that_pins_a_database_is_not_given_to_another_node() {
+        let mut home = fake::node("a", "a");
+        home.spec.labels = labels(&[("db", "true")]);
+        let other = fake::node("b", "b");
+        let fake = fake::Fake::of(vec![home, other.clone()]);
+        let database = serde_json::json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "data"}]},
+            "Placement": {"Constraints": ["node.labels.db==true"]}});
+        fake.world().deploy("db", "a", database);
+        assert_eq!(check_forks_nothing(&fake, &other, &labels(&[("rack", "1")])).await, Ok(()));
+        let error = check_forks_nothing(&fake, &other, &labels(&[("db", "true")])).await.unwrap_err();
+        assert!(error.message.contains("service `db` keeps `volume/data`"), "{error}");
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::{convert, link, storage};
 #[derive(Debug)]
 pub(crate) struct UnpinnedTask {
     pub(crate) node_id: String,
-    service: String,
+    pub(crate) service: String,
     /// `what` names the service and its data, and `remedy` how to pin it.
     pub(crate) finding: Finding,
 }
@@ -51,6 +51,18 @@ pub(crate) fn unpinned_tasks(schedule: &Schedule) -> Vec<UnpinnedTask> {
         Some(UnpinnedTask { node_id: home.node.id.clone(), service, finding })
     };
     schedule.tasks.iter().filter(|it| is_wanted(it)).filter_map(unpinned).collect()
+}
+
+/// The nodes that a new task of the service could get, whatever their state, availability and free resources are.
+pub(crate) fn admitting_nodes<'a>(schedule: &'a Schedule, service: &Service) -> Vec<&'a Node> {
+    let spec = convert::task_template(service).cloned();
+    let task = Task { spec, service_id: service.id.clone(), ..Task::default() };
+    let workload = placement::workload(&task, Some(service));
+    Candidate::all(schedule)
+        .into_values()
+        .filter(|it| it.admits(&workload, service))
+        .map(|it| it.node)
+        .collect()
 }
 
 fn finding(service: &str, data: &str, node: &Node, nodes: &[Node]) -> Finding {

@@ -240,24 +240,33 @@ impl Properties {
         logical_id.parse::<IpAddr>().is_ok_and(|address| Some(address) == self.join)
     }
 
-    /// Whether the agent can maintain the engine's labels and mirrors. A user's own script may set them in another way.
+    /// Whether the agent can maintain the engine. A user's own script may set it up in another way.
     fn has_steps(&self) -> bool {
         self.written.boot_service.is_some() && self.script.is_none()
     }
 
     pub(crate) fn steps(&self) -> Vec<Step> {
-        let mirrors = self.written.installation.as_ref().and_then(Installation::mirrors).unwrap_or_default();
-        Vec::from_iter(self.has_steps().then(|| daemon_config::step(&self.labels, mirrors)))
+        if !self.has_steps() {
+            return Vec::new();
+        }
+        let installation = self.installation();
+        vec![
+            daemon_config::step(&self.labels, installation.mirrors().unwrap_or_default()),
+            installation.component(),
+        ]
     }
 
-    /// Whether instances of both are alike, once they have joined and have been given their steps and node labels.
+    fn installation(&self) -> Installation {
+        self.written.installation.clone().unwrap_or_default()
+    }
+
+    /// Whether an instance becomes like a new one of `other`, once it has been given the steps and node labels of `other`.
     pub(crate) fn makes_the_same(&self, other: &Self) -> bool {
-        let installation = |it: &Self| it.written.installation.clone().unwrap_or_default().without_mirrors();
         self.attachments == other.attachments
             && self.script == other.script
             && self.gpus == other.gpus
             && self.written.boot_service == other.written.boot_service
-            && installation(self) == installation(other)
+            && self.installation().can_become(&other.installation())
             && (self.has_steps() || self.labels == other.labels)
     }
 

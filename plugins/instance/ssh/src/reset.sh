@@ -7,12 +7,13 @@ select_part() {
     local unit
     case $1 in
         boot)
-            units=(infrakit-boot infrakit-agent infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*' infrakit-firewall) packages=() links=
+            units=(infrakit-boot infrakit-agent infrakit infrakit-plugins infrakit-backup.socket 'infrakit-backup@*' infrakit-firewall infrakit-mesh)
+            packages=() links=ikmesh
             paths=(/var/lib/infrakit{,-backups,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
                 /lib/systemd/system/infrakit{,-plugins}.service
                 /lib/systemd/system/infrakit-backup{.socket,@.service} /etc/systemd/system/sockets.target.wants/infrakit-backup.socket
                 /etc/sudoers.d/infrakit-admin /home/infrakit-admin/.ssh /etc/ssh/sshd_config.d/00-infrakit.conf
-                /etc/systemd/system/nftables.service.d/infrakit.conf) ;;
+                /etc/systemd/system/nftables.service.d/infrakit.conf /etc/wireguard/ikmesh.conf) ;;
         swarm)
             units=(infrakit-gpus infrakit-reconnect) links='docker_gwbridge'
             packages=(docker.io docker-cli containerd docker-ce docker-ce-cli containerd.io)
@@ -246,6 +247,17 @@ remove_packages() {
         - "${purged[@]}"
 }
 
+# The routes would keep the host from reaching its former peers.
+leave_mesh() {
+    local priority
+    [ -e /var/lib/infrakit-boot/mesh.sh ] || return 0
+    for priority in 7701 7700 7702; do
+        while ip rule delete priority $priority protocol kernel 2>/dev/null; do :; done
+    done
+    ip route flush table 7702 2>/dev/null || :
+    rm -f /etc/wireguard/ikmesh.conf
+}
+
 delete_link() { # name
     local port
     # A bridge's ports lead to containers' namespaces, whose links the kernel removes only when nothing refers to the namespace.
@@ -267,11 +279,12 @@ reset_host() {
         /var/lib/infrakit-boot/infrakit agent undo || echo "some files or sysctls keep the values that the agent has set"
         rm /var/lib/infrakit-boot/step-agent-record
     fi
+    rm -f /var/lib/infrakit-boot/step-agent-{network,components,packages,system,deferred,deferred-failed,log}
     [ ! -e "$member/reset" ] || { sh -e "$member/reset"; rm "$member/reset"; }
     for part in $parts; do
         select_part "$part"
         stop_units "${units[@]}"
-        [ "$part" = boot ] || { select_packages; "leave_$part"; remove_packages; }
+        if [ "$part" = boot ]; then leave_mesh; else select_packages; "leave_$part"; remove_packages; fi
         # An older plugin may have made the claim. What is new is unknown for a path that it did not record.
         for path in "${paths[@]}"; do ! had roots "$path" || remove_new "$path"; done
         for link in /sys/class/net/*; do

@@ -11,9 +11,12 @@ use crate::error::Error;
 use crate::ssh_keys::AuthorizedKey;
 use crate::steps::{Content, Step};
 
-const LIVE_FIELDS: [&str; 3] = ["AuthorizedKeys", "Files", "Sysctls"];
+const LIVE_FIELDS: [&str; 4] = ["AuthorizedKeys", "Files", "Sysctls", "Packages"];
 /// Sets the parameters again after a reboot. It sorts after a distribution's files.
 const SYSCTL_FILE: &str = "/etc/sysctl.d/zz-infrakit.conf";
+/// Updating one of these restarts the containers of a node.
+pub const RUNTIME_PACKAGES: [&str; 7] =
+    ["docker.io", "docker-cli", "docker-ce", "docker-ce-cli", "containerd", "containerd.io", "runc"];
 /// The paths that `Files` cannot have, and what to use instead.
 const RESERVED_PATHS: [(&str, &str); 12] = [
     ("/proc", "use Sysctls"),
@@ -90,6 +93,19 @@ fn sysctl_problem(name: &str, value: &str) -> Option<&'static str> {
     (value.trim().is_empty() || value.contains(char::is_control)).then_some("needs a value on one line")
 }
 
+fn package_problem(name: &str) -> Option<&'static str> {
+    // apt reads a trailing `-` as "remove this package".
+    let is_name = name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && !name.ends_with('-')
+        && name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || "+-.".contains(it));
+    if !is_name {
+        return Some("is not the name of a package; write one name without a version, such as nfs-common");
+    }
+    RUNTIME_PACKAGES
+        .contains(&name)
+        .then_some("belongs to the container runtime, which the flavor installs; remove it")
+}
+
 impl MachineFile {
     fn to_content(&self, has_secret: bool) -> Content {
         let mode =
@@ -118,6 +134,11 @@ impl BootService {
                 return refuse("Sysctls", name, why);
             }
         }
+        for name in &self.packages {
+            if let Some(why) = package_problem(name) {
+                return refuse("Packages", name, why);
+            }
+        }
         Ok(())
     }
 
@@ -142,6 +163,8 @@ impl BootService {
             let text = self.sysctls.iter().map(|(name, value)| format!("{name} = {value}\n")).collect();
             steps.push(Step::new("sysctls", SYSCTL_FILE, Content::Text { text, mode: 0o644 }));
         }
+        // An agent only records a component that it sees for the first time, so an empty list needs its step too.
+        steps.push(Step::new("packages", "", Content::Packages(self.packages.iter().cloned().collect())));
         steps
     }
 }
@@ -177,8 +200,9 @@ mod tests {
             properties(&json!({"Files": files}))
         };
         let resolved = BootService::of(&settings("x\ny")).unwrap().unwrap();
-        let contents =
-            Vec::from_iter(resolved.steps(&settings("secret://key")).into_iter().map(|it| it.content));
+        let contents = Vec::from_iter(
+            resolved.steps(&settings("secret://key")).into_iter().take(3).map(|it| it.content),
+        );
         let expected = [("x\ny\n", 0o600), ("x\ny\n", 0o640), ("one\ntwo", 0o644)];
         assert!(contents == expected.map(|(text, mode)| Content::Text { text: text.to_owned(), mode }));
     }
@@ -197,6 +221,9 @@ mod tests {
             (json!({"Sysctls": {"swappiness": "1"}}), "name of a kernel parameter"),
             (json!({"Sysctls": {"vm.//.//.etc.passwd": "1"}}), "name of a kernel parameter"),
             (json!({"Sysctls": {"vm.swappiness": "1\nkernel.x = 2"}}), "one line"),
+            (json!({"Packages": ["curl jq"]}), "name of a package"),
+            (json!({"Packages": ["openssh-server-"]}), "name of a package"),
+            (json!({"Packages": ["containerd"]}), "container runtime"),
         ] {
             let error = BootService::of(&properties(&settings)).expect_err(expected);
             assert!(error.message.contains(expected), "{settings}: {error}");

@@ -42,6 +42,9 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Workloads", WORKLOADS),
         Method::extension("Volumes", VOLUMES),
         Method::extension("Steps", STEPS),
+        Method::extension("CheckWorkloads", STEPS),
+        Method::extension("Warnings", STEPS),
+        Method::extension("Upkeep", STEPS),
     ],
 };
 
@@ -156,6 +159,27 @@ pub trait Flavors: Send + Sync + 'static {
     ///
     /// [`can_update`](Self::can_update) may accept a change that the steps carry out. The managers replace members without an agent.
     async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        let _ = properties;
+        Ok(Vec::new())
+    }
+
+    /// Fails while a workload that ran on the instance before its latest maintenance does not run again. Changes nothing. Only for
+    /// plugins that list `Steps/0.1.0`.
+    async fn check_workloads(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let _ = (properties, instance);
+        Ok(())
+    }
+
+    /// What a plan should tell the user before the running members get these properties. Changes nothing. Only for plugins that list
+    /// `Steps/0.1.0`.
+    async fn warnings(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        let _ = properties;
+        Ok(Vec::new())
+    }
+
+    /// Shell scripts that the agent on each member runs every five minutes. They may depend on the system's current state, and must not
+    /// disrupt any workload. Only for plugins that list `Steps/0.1.0`.
+    async fn upkeep(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
         let _ = properties;
         Ok(Vec::new())
     }

@@ -79,6 +79,46 @@ pub(super) fn changes() -> Vec<Change> {
             model::access::Secret::new(&b"value"[..]),
         )]),
     ]
+    .into_iter()
+    .chain(disruptions())
+    .collect()
+}
+
+/// They leave one member with an update that drains it, and another with an order to restart.
+fn disruptions() -> Vec<Change> {
+    let (slot, instance) = (Slot::Ordinal(0), of_compute("db-0"));
+    let round = |revision, facts: Vec<Fact>| {
+        Change::Report(
+            Report::new(ObjectKey::group(&"db".into()), Revision(revision), Term(1)).with_facts(facts),
+        )
+    };
+    let members = (0..2).flat_map(|n| {
+        let (slot, id) = (Slot::Ordinal(n), format!("db-{n}"));
+        let adopted = Adoption { slot: slot.clone(), instance: id.as_str().into(), template: Revision(1) };
+        [Fact::Adopted(adopted), Fact::Ready { slot, instance: of_compute(&id) }]
+    });
+    let old = spec("db", "v1", Allocation::Size(2));
+    let mut new = old.clone();
+    new.template.flavor.properties = Opaque::from_json(r#"{"Version":2}"#);
+    let draining = Fact::DrainingForUpdate { slot, instance: instance.clone() };
+    let order =
+        |order| Change::Member(MemberOrder { group: "db".into(), instance: of_compute("db-1"), order });
+    vec![
+        Change::Declare { items: vec![Declaration::of(old)] },
+        round(1, members.chain([Fact::AllReplaced(Revision(1))]).collect()),
+        Change::Declare { items: vec![Declaration::of(new)] },
+        round(2, vec![draining.clone(), Fact::UpdateUndone { instance, message: String::new() }, draining]),
+        order(Order::Reboot),
+        order(Order::Restart),
+    ]
+}
+
+#[test]
+fn the_disruptions_set_the_new_marks() {
+    let state = replay(State::default(), &entries(changes()));
+    let mark = |id| state.group(&"db".into()).expect("the group exists").care.mark(&of_compute(id));
+    assert_eq!(mark("db-0").disruptive_update().map(|it| it.from), Some(Revision(1)));
+    assert!(mark("db-1").restart_ordered.is_some());
 }
 
 fn confirmed_change() -> Change {

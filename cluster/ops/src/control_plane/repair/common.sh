@@ -19,7 +19,14 @@ within() { # seconds, command
 redirect_agent() { # address
     case $1 in *:*) set -- "[$1]" ;; esac
     [ ! -e $boot/managers ] || echo "$1:7701" >$boot/managers
+    # The new manager's host may be no peer yet. The agent adds it.
+    if [ -e /etc/wireguard/ikmesh.conf ] && ! is_peer "$1"; then
+        systemctl try-restart infrakit-agent
+        within 60 is_peer "$1" || fail "the agent has not added $1 to the mesh; see journalctl -u infrakit-agent"
+    fi
 }
+
+is_peer() { ip route get "$1" | grep -qw ikmesh; }
 
 # Only a leader answers this.
 has_leader() { timeout 5 /usr/bin/infrakit --host /var/lib/infrakit/manager.sock secret ls; }

@@ -174,8 +174,10 @@ async fn reconnect_workers(run: &mut Run) -> PhaseResult {
     let session = provided(run.session.as_ref());
     if file.cluster.has_host_firewall() {
         // The surviving workers may not admit the hosts that the file has now.
-        host_firewall::mark_pending(&session.client).await?;
-        host_firewall::complete_pending(file, &session.client).await;
+        let pools = Vec::from_iter(&file.cluster.workers);
+        if let Err(failure) = host_firewall::update(file, &pools, &session.client).await {
+            console::warn(&format!("{}: {}", failure.what, failure.cause));
+        }
     }
     let lineage = session.client.status().await?.lineage;
     let reconnected = repair::reconnect_workers(file, machines, &record.seed, lineage).await;

@@ -26,7 +26,8 @@ impl Story {
         self.look();
         self.observed.health.values_mut().for_each(|sample| sample.streak = 3);
         let (target, templates) = (self.group().target, self.group().templates.clone());
-        self.observed.in_place = templates.keys().map(|from| ((*from, target), true)).collect();
+        self.observed.in_place =
+            templates.keys().map(|from| ((*from, target), crate::remediation::Effect::Live)).collect();
         let plan = self.plan();
         let report = plan.report(&web(), (self.group().revision, target), TERM, []);
         let before = self.group().clone();

@@ -6,6 +6,7 @@ use super::{VolumeHold, Wait};
 use crate::group::rollout::{Cause, Phase};
 use crate::group::spec::time_of_week;
 use crate::planner::observed::RunStatus;
+use crate::state::bounds::{Turn, TurnReason};
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -143,6 +144,21 @@ impl fmt::Display for Wait {
                 "Waiting for flavor `{flavor}` to report whether running members can be updated in place{}.",
                 because(message)
             ),
+            Wait::Updating { slot, instance, message } => {
+                write!(
+                    f,
+                    "Instance {instance} in slot {slot} is being drained and updated{}.",
+                    because(message)
+                )
+            }
+            Wait::Turn { turn: Turn { group, reason } } => {
+                let why = match reason {
+                    TurnReason::Busy => "has a machine out of service",
+                    TurnReason::ControlPlane => "is the control plane, and is updated first",
+                    TurnReason::Failed => "has a rollout that has failed",
+                };
+                write!(f, "Waiting for group `{group}`, which {why}.")
+            }
             Wait::OthersAway { slot } => write!(
                 f,
                 "The member in slot {slot} will be taken out of service when enough other members are \

@@ -32,12 +32,6 @@ runtime_type = "io.containerd.runc.v2"
 SystemdCgroup = true
 END
 fi
-printf %s "$registries" | while read -r registry url; do
-  # containerd appends /v2 to the path, but a project of Harbor or ECR is below /v2.
-  case ${url#*://} in */v2/?*) is_complete=true ;; *) is_complete=false ;; esac
-  printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\noverride_path = %s\n' "$url" $is_complete |
-    write_file "/etc/containerd/certs.d/$registry/hosts.toml" 600
-done
 
 # A proxy's URL may contain a password, and every user can read a unit. CNI plugins inherit these variables, and call the API.
 variable() { [ -z "$2" ] || printf '%s="%s"\n' "$1" "$(printf %s "$2" | sed 's/["\\$`]/\\&/g')"; }

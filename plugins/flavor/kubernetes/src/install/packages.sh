@@ -37,6 +37,8 @@ if [ -n "$missing" ]; then
     missing=$(echo "$missing" | sed "s/ containerd/&=$exact/g")
   fi
   apt_install --no-install-recommends $missing
+  # Install.Runtime may take over later, which it does not with a containerd from the image.
+  case $missing in *containerd*) : >$state/installed-containerd-package ;; esac
   # The local proxy has a unit of its own.
   case $missing in *haproxy*) systemctl -q disable --now haproxy.service ;; esac
 fi

@@ -1,11 +1,11 @@
-# shellcheck shell=sh disable=SC2154 # common.sh and install.rs set the variables.
+# shellcheck shell=sh disable=SC2154,SC2086 # common.sh and install.rs set the variables.
 # Kubernetes' apt repositories have keys that expire, but a replacement must still install years later.
 
-mkdir -p /usr/local/bin
+mkdir -p "$bin"
 for program in kubeadm kubelet kubectl; do
   locate $program
   if is_installed $program; then continue; fi
-  origin=Install.Checksums new=/usr/local/bin/.$program.new
+  origin=Install.Checksums new=$bin/.$program.new
   if [ -z "$checksums" ]; then
     origin=InfraKit expected=$(echo "$built_in" | sed -n "s|^$key ||p")
     if [ -z "$expected" ]; then
@@ -17,6 +17,6 @@ for program in kubeadm kubelet kubectl; do
   verify $new "$key" "$expected" "$origin" "Install.Mirror and Install.Checksums"
   chmod 755 $new
   sync $new
-  mv $new /usr/local/bin/$program
+  mv $new $bin/$program
 done
 hash -r

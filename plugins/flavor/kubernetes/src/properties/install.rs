@@ -27,14 +27,42 @@ pub(crate) struct Install {
     /// release without those, each machine reads the `.sha256` files on the mirror, which detects a damaged download but not a
     /// compromised mirror.
     pub(crate) checksums: BTreeMap<String, String>,
-    /// For each container registry, the URL of a mirror that containerd tries first.
+    /// For each container registry, the URL of a mirror that containerd tries first. With the agent, a change restarts nothing.
     pub(crate) registry_mirrors: BTreeMap<String, String>,
+    /// For each container registry, the login with which the kubelet pulls the images of all pods. With the agent, a change restarts
+    /// nothing, and takes effect within five minutes.
+    pub(crate) registry_logins: BTreeMap<String, RegistryLogin>,
     /// The version of the distribution's containerd, such as `"1.7"` or `1.7.24`. A machine that cannot get it fails its boot. By
-    /// default, the version in the image, or else the distribution's current one.
+    /// default, the version in the image, or else the distribution's current one. A change replaces the machines.
     pub(crate) containerd_version: Option<String>,
     /// The releases of containerd and runc to install from their makers, in place of the distribution's packages. A machine keeps a
-    /// containerd that it has already, unless that is too old for its Kubernetes.
+    /// containerd that it has already, unless that is too old for its Kubernetes. With the agent, newer releases are installed
+    /// in place.
     pub(crate) runtime: Option<Runtime>,
+}
+
+/// An account at a container registry.
+#[derive(Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+#[schemars(extend("required" = ["Username", "Password"]))]
+pub(crate) struct RegistryLogin {
+    /// The name of the account.
+    pub(crate) username: String,
+    /// Its password or token, usually as `secret://NAME`.
+    pub(crate) password: String,
+}
+
+impl std::fmt::Debug for RegistryLogin {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RegistryLogin").finish_non_exhaustive()
+    }
+}
+
+fn registry_problem(path: &str, registry: &str) -> Option<Problem> {
+    let is_host = registry.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && registry.chars().all(|it| it.is_ascii_alphanumeric() || "-.:".contains(it));
+    let remedy = "write HOST or HOST:PORT, as in the names of its images";
+    (!is_host).then(|| problem(path, "the key is not a registry", remedy))
 }
 
 fn is_checksum_key(key: &str) -> bool {
@@ -86,16 +114,14 @@ impl Install {
         }
         for (registry, url) in &self.registry_mirrors {
             let path = format!("Install.RegistryMirrors.{}", excerpt(registry));
-            let is_host = registry.starts_with(|it: char| it.is_ascii_alphanumeric())
-                && registry.chars().all(|it| it.is_ascii_alphanumeric() || "-.:".contains(it));
-            if !is_host {
-                problems.push(problem(
-                    path,
-                    "the key is not a registry",
-                    "write HOST or HOST:PORT, as in the names of its images",
-                ));
-            } else if !is_url(url) {
-                problems.push(bad_url(path));
+            problems
+                .extend(registry_problem(&path, registry).or_else(|| (!is_url(url)).then(|| bad_url(path))));
+        }
+        for (registry, login) in &self.registry_logins {
+            let path = format!("Install.RegistryLogins.{}", excerpt(registry));
+            problems.extend(registry_problem(&path, registry));
+            if login.username.is_empty() || login.password.is_empty() {
+                problems.push(problem(path, "the login is incomplete", "set both Username and Password"));
             }
         }
         problems

@@ -214,6 +214,24 @@ async fn the_path_of_a_registry_mirror_gets_no_second_v2() {
 }
 
 #[tokio::test]
+async fn a_new_machine_has_the_registry_files_that_the_agent_maintains() {
+    let install = json!({
+        "RegistryMirrors": {"a.test": "https://b.test"},
+        "RegistryLogins": {"a.test": {"Username": "robot", "Password": "swordfish"}},
+    });
+    let worker = Worker::new(json!({"Install": install})).await;
+    worker.write("bin/kubeadm", PROGRAM);
+    worker.run("configure containerd").unwrap();
+    let read = Properties::read(&properties(json!({"BootService": {}, "Install": install}))).unwrap();
+    let steps = crate::update::steps(Role::Worker, &read);
+    let file = |text| spi::steps::Content::Text { text, mode: 0o600 };
+    assert!(steps[0].is_exclusive && steps[0].content == file(worker.read(&steps[0].path[1..])));
+    let (path, text) = crate::registries::login_file(&read.fields.install).unwrap();
+    assert!(worker.init.contains(&template::shell_quote(&text)) && text.contains("swordfish"));
+    assert!(steps[1].is_exclusive && steps[1].path == path && steps[1].content == file(text));
+}
+
+#[tokio::test]
 async fn a_prepared_image_must_have_the_pinned_containerd() {
     for (version, matches) in [("1.7", true), ("1.7.24", true), ("1.7.2", false), ("2", false)] {
         let worker = Worker::new(json!({"Install": {"ContainerdVersion": version}})).await;
@@ -306,6 +324,7 @@ fn unusable_sources_are_refused() {
         (with(json!({"Mirror": "http://mirror.test"})), "cannot be verified without checksums"),
         (with(json!({"Checksums": {"kubeadm": sum("")}})), "does not name a program"),
         (with(json!({"Checksums": {"1.34.3/amd64/kubeadm": "abc"}})), "not a SHA-256"),
+        (with(json!({"RegistryLogins": {"a.test": {"Username": "robot"}}})), "login is incomplete"),
         (with(json!({"RegistryMirrors": {"../a": "https://b.test"}})), "not a registry"),
         (with(json!({"RegistryMirrors": {"a.test": "https://b.test/\""}})), "not the URL"),
     ] {

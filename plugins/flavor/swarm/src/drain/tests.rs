@@ -230,3 +230,60 @@ async fn a_task_gets_its_whole_stop_grace_period() {
     assert_eq!(drain.rest(&worker).await.map_err(|it| it.class), Err(Class::Conflict));
     assert_eq!(drain.run(&worker).await, Ok(()));
 }
+
+fn set_status(fake: &Fake, task: usize, status: serde_json::Value) {
+    fake.world().history[task].status = serde_json::from_value(status).expect("a status");
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_that_share_a_node_move_before_its_drain() {
+    let fake = three_managers_and_a_worker();
+    fake.world().deploy("web", "4", serde_json::json!({}));
+    fake.world().deploy("web", "4", serde_json::json!({}));
+    fake.world().mute = 2;
+    let turn = Mutex::default();
+    let drain = Drain::new(&fake, PATIENCE, &turn);
+    let worker = Who::Link("w".into());
+    let node = || fake.world().nodes[3].clone();
+    for _ in 0..2 {
+        let error = drain.rest(&worker).await.expect_err("no replica has moved");
+        assert!(error.message.contains("service `web` runs only on node 4"), "{error}");
+    }
+    assert_eq!(fake.world().forced, ["web"]);
+    assert_eq!(node().spec.availability, Availability::Pause);
+    assert!(!is_drained_by_user(&node()));
+
+    fake.world().history[0].node_id = Some("1".into());
+    assert_eq!(drain.rest(&worker).await, Ok(()));
+    assert_eq!(node().spec.availability, Availability::Drain);
+    assert_eq!(drain.resume(&worker).await, Ok(()));
+    assert_eq!(node().spec.availability, Availability::Active);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bound_task_is_awaited_after_the_maintenance_and_not_during_it() {
+    for (constraint, is_bound) in [("node.id==4", true), ("node.id!=1", false)] {
+        let fake = three_managers_and_a_worker();
+        fake.world().deploy("db", "4", serde_json::json!({"Placement": {"Constraints": [constraint]}}));
+        let turn = Mutex::default();
+        let drain = Drain::new(&fake, PATIENCE, &turn);
+        let worker = Who::Link("w".into());
+        assert_eq!(drain.rest(&worker).await, Ok(()));
+        fake.world().tasks.insert("4".into(), 0);
+        fake.world().starts = 1_000_000;
+        set_status(&fake, 0, serde_json::json!({"State": "pending", "Err": "no suitable node"}));
+        assert_eq!(drain.rest(&worker).await.is_ok(), is_bound, "{constraint}");
+        assert_eq!(drain.resume(&worker).await, Ok(()));
+
+        let start: jiff::Timestamp = "2027-01-01T00:00:00Z".parse().expect("a time");
+        let missing = async |seconds| {
+            let history = fake.history().await.expect("the engine answers");
+            maintenance::missing_workload(&history, &history.nodes[3], start + Duration::from_secs(seconds))
+        };
+        let expected = "service `db` runs 0 of the 1 tasks that it ran before: no suitable node";
+        assert_eq!(missing(0).await.as_deref(), Some(expected));
+        set_status(&fake, 0, serde_json::json!({"State": "running", "Timestamp": start.to_string()}));
+        assert!(missing(1).await.is_some_and(|it| it.contains("only just started")));
+        assert_eq!(missing(4).await, None);
+    }
+}

@@ -356,9 +356,9 @@ async fn without_fixed_addresses_only_the_first_member_of_a_bootstrap_creates_a_
 }
 
 #[tokio::test]
-async fn a_change_of_the_installation_needs_new_machines() {
+async fn another_way_of_installing_needs_new_machines() {
     let workers = flavor(Role::Worker, &Arc::new(Fake::default()));
-    for other in [r#"{"SwarmJoinIP":"10.0.0.1"}"#, r#"{"BootService":{},"Engine":{"Version":"26"}}"#] {
+    for other in [r#"{"SwarmJoinIP":"10.0.0.1"}"#, r#"{"BootService":{},"Engine":{"Package":"docker-ce"}}"#] {
         assert!(!workers.can_update(&Opaque::from_json(ASSIGNED), &Opaque::from_json(other)).await.unwrap());
     }
 }
@@ -391,12 +391,13 @@ async fn only_a_worker_of_the_boot_service_is_contacted_and_only_while_it_is_dow
 }
 
 #[tokio::test]
-async fn labels_and_mirrors_change_in_place_only_where_the_agent_can_maintain_them() {
+async fn the_engine_changes_in_place_only_where_the_agent_can_maintain_it() {
     let workers = flavor(Role::Worker, &Arc::new(Fake::default()));
     let with = |base: &str, field: &str| Opaque::from_json(base.replacen('{', &format!("{{{field},"), 1));
     for (base, field, can) in [
         (ASSIGNED, r#""EngineLabels":{"a":"b"}"#, true),
         (ASSIGNED, r#""Engine":{"Config":{"registry-mirrors":["https://mirror"]}}"#, true),
+        (ASSIGNED, r#""Engine":{"Version":"28"}"#, true),
         (ASSIGNED, r#""Engine":{"Config":{"data-root":"/data"}}"#, false),
         (r#"{"SwarmJoinIP":"10.0.0.1"}"#, r#""EngineLabels":{"a":"b"}"#, false),
         (r#"{"BootService":{},"InitScriptTemplateURL":"str://x"}"#, r#""EngineLabels":{"a":"b"}"#, false),
@@ -404,7 +405,7 @@ async fn labels_and_mirrors_change_in_place_only_where_the_agent_can_maintain_th
         let from = Opaque::from_json(base);
         let to = with(base, field);
         assert_eq!(workers.can_update(&from, &to).await, Ok(can), "{base} {field}");
-        assert_eq!(workers.steps(&from).await != workers.steps(&to).await, can, "{base} {field}");
+        assert!(!can || workers.steps(&from).await != workers.steps(&to).await, "{base} {field}");
     }
 }
 

@@ -8,7 +8,8 @@ use types::{Allocation, Description, Opaque};
 
 use super::messages::{
     AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials,
-    Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, Steps, ValidateFlavor, Volumes, health_of,
+    Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, Steps, Texts, ValidateFlavor, Volumes,
+    health_of,
 };
 use super::{Flavors, Index, Source, Verdict, no_maintenance};
 use crate::bounds;
@@ -39,6 +40,25 @@ impl Client {
     /// The flavor plugin at `subtype`.
     pub fn flavors(&self, subtype: &str) -> impl Flavors + use<> {
         Remote { client: self.clone(), subtype: subtype.to_owned() }
+    }
+}
+
+impl Remote {
+    /// A plugin without the extension has an empty result.
+    async fn ask_about_steps<T: serde::de::DeserializeOwned + Default>(
+        &self,
+        method: &'static str,
+        properties: &Opaque,
+    ) -> Result<T, Error> {
+        if !self.serves(STEPS).await? {
+            return Ok(T::default());
+        }
+        let params = ValidateFlavor {
+            r#type: self.subtype.clone(),
+            properties: any(properties),
+            ..Default::default()
+        };
+        self.ask(method, &params).await
     }
 }
 
@@ -177,15 +197,24 @@ impl Flavors for Remote {
     }
 
     async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
+        Ok(self.ask_about_steps::<Steps>("Flavor.Steps", properties).await?.steps)
+    }
+
+    async fn warnings(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        Ok(self.ask_about_steps::<Texts>("Flavor.Warnings", properties).await?.texts)
+    }
+
+    async fn upkeep(&self, properties: &Opaque) -> Result<Vec<String>, Error> {
+        Ok(self.ask_about_steps::<Texts>("Flavor.Upkeep", properties).await?.texts)
+    }
+
+    async fn check_workloads(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         if !self.serves(STEPS).await? {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        let params = ValidateFlavor {
-            r#type: self.subtype.clone(),
-            properties: any(properties),
-            ..Default::default()
-        };
-        Ok(self.ask::<_, Steps>("Flavor.Steps", &params).await?.steps)
+        self.ask::<_, Typed>("Flavor.CheckWorkloads", &self.about(properties, instance).await?)
+            .await
+            .map(drop)
     }
 
     async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {

@@ -132,6 +132,13 @@ pub(super) struct Steps {
 
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
+pub(super) struct Texts {
+    pub(super) r#type: String,
+    pub(super) texts: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct Scopes {
     pub(super) r#type: String,
     pub(super) scopes: Vec<Scope>,

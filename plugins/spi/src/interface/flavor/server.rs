@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::messages::{
     AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare,
-    Prepared, Reviewed, Scopes, Sources, Steps, ValidateFlavor, Volumes, number_of,
+    Prepared, Reviewed, Scopes, Sources, Steps, Texts, ValidateFlavor, Volumes, number_of,
 };
 use super::{Flavors, Index};
 use crate::call::Call;
@@ -111,6 +111,19 @@ impl Object for Served {
                 let it: ValidateFlavor = request.params()?;
                 let steps = flavor.steps(&opaque(it.properties)).await?;
                 rpc::done(&Steps { r#type: it.r#type, steps })
+            }
+            "Warnings" => {
+                let it: ValidateFlavor = request.params()?;
+                rpc::done(&Texts { texts: flavor.warnings(&opaque(it.properties)).await?, r#type: it.r#type })
+            }
+            "Upkeep" => {
+                let it: ValidateFlavor = request.params()?;
+                rpc::done(&Texts { texts: flavor.upkeep(&opaque(it.properties)).await?, r#type: it.r#type })
+            }
+            "CheckWorkloads" => {
+                let it: AboutInstance = request.params()?;
+                flavor.check_workloads(&opaque(it.properties), &it.instance.into()).await?;
+                rpc::done(&Typed { r#type: it.r#type, ok: true })
             }
             "Scopes" => {
                 let it: ValidateFlavor = request.params()?;

@@ -1,0 +1,103 @@
+//! Installs the operating system's security updates, and reboots the machine.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use api::proto as pb;
+use kit::boot::APT_CHANGE;
+use serde::{Deserialize, Serialize};
+use spi::boot::RUNTIME_PACKAGES;
+use template::shell_quote;
+
+use super::enrollment::is_service;
+use super::record::Stored;
+use super::script::{Installer, run_script};
+use crate::console;
+use crate::error::{Error, cannot_use};
+
+const RECORD: &str = "step-agent-system";
+/// Exists while updates of the container runtime wait for a reboot.
+const DEFERRED: &str = "step-agent-deferred";
+/// Exists from the order to reboot until the reboot, which empties `/run`.
+const REBOOT_PENDING: &str = "/run/infrakit-reboot";
+const REBOOT_REQUIRED: &str = "/run/reboot-required";
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Record {
+    /// The latest order for security updates that has ended.
+    patched: u64,
+    patch_failure: String,
+    /// The latest order to reboot.
+    reboot: u64,
+}
+
+pub(super) struct System {
+    record: Stored<Record>,
+    deferred: PathBuf,
+}
+
+impl System {
+    /// `None` unless the agent is a service of the machine.
+    pub(super) fn open(state_dir: &Path) -> Result<Option<Self>, Error> {
+        let open =
+            || Ok(Self { record: Stored::open(state_dir.join(RECORD))?, deferred: state_dir.join(DEFERRED) });
+        is_service(state_dir).then(open).transpose()
+    }
+
+    fn rebooted(&self) -> u64 {
+        if Path::new(REBOOT_PENDING).exists() { 0 } else { self.record.reboot }
+    }
+
+    pub(super) fn report(&self) -> pb::OperatingSystem {
+        pb::OperatingSystem {
+            hostname: fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned(),
+            patched: self.record.patched,
+            patch_failure: self.record.patch_failure.clone(),
+            needs_reboot: Path::new(REBOOT_REQUIRED).exists() || self.deferred.exists(),
+            rebooted: self.rebooted(),
+        }
+    }
+
+    async fn run(&mut self, function: &str, installer: &Installer<'_>) {
+        let runtime = shell_quote(&RUNTIME_PACKAGES.join(" "));
+        let deferred = shell_quote(&self.deferred.to_string_lossy());
+        let script = format!(
+            "runtime={runtime} deferred={deferred}\n{APT_CHANGE}{}{function}\n",
+            include_str!("patch.sh")
+        );
+        self.record.patch_failure =
+            installer.run(&script).await.err().map(|it| it.to_string()).unwrap_or_default();
+    }
+
+    fn save(&mut self) -> Result<(), Error> {
+        self.record.save().map_err(cannot_use(&self.record.path))
+    }
+
+    /// Carries out each order once. 0 is no order.
+    pub(super) async fn patch(&mut self, order: u64, installer: &Installer<'_>) -> Result<(), Error> {
+        if order == 0 || order == self.record.patched {
+            return Ok(());
+        }
+        console::line("infrakit: installing security updates");
+        self.run("patch_system", installer).await;
+        self.record.patched = order;
+        self.save()
+    }
+
+    /// Carries out each order once. 0 is no order.
+    pub(super) async fn reboot(&mut self, order: u64, installer: &Installer<'_>) -> Result<(), Error> {
+        if order == 0 || order == self.rebooted() {
+            return Ok(());
+        }
+        if self.deferred.exists() {
+            self.run("patch_runtime", installer).await;
+        }
+        fs::write(REBOOT_PENDING, "").map_err(cannot_use(Path::new(REBOOT_PENDING)))?;
+        self.record.reboot = order;
+        self.save()?;
+        console::line("infrakit: rebooting");
+        let rebooting = run_script("systemctl --no-block reboot").await;
+        rebooting.map_err(|source| Error::CannotApply { step: "reboot".to_owned(), source })
+    }
+}
