@@ -95,7 +95,8 @@ def check_rejected_setting(cluster, spec):
     cluster.apply(spec)
 
 
-def kubernetes_in_place(cluster):
+def create_old(cluster):
+    """Returns the spec with the current version."""
     check(cluster.is_kubernetes and cluster.workers, "this trial needs Kubernetes and a worker")
     cluster.delete()
     cluster.init()
@@ -104,6 +105,11 @@ def kubernetes_in_place(cluster):
     cluster.create()
     cluster.client("create", "secret", "generic", "before", "--from-literal=password=swordfish")
     cluster.ensure_database()
+    return new
+
+
+def kubernetes_in_place(cluster):
+    new = create_old(cluster)
     machines = cluster.identities()
     tuned = with_kubelet(new, maxPods=50)
     with serving(cluster) as answers:
@@ -118,3 +124,32 @@ def kubernetes_in_place(cluster):
     until("the cluster is whole", cluster.check_whole, 120, 3)
     check(cluster.identities() == machines, "a machine was replaced")
     return f"upgraded in {upgrade_seconds:.0f} s, a kubelet setting in {setting_seconds:.0f} s; none of {len(answers)} requests failed"
+
+
+def kubernetes_by_hand(cluster):
+    """kubeadm's documented steps for each node in turn. The cluster no longer matches its file afterwards."""
+    create_old(cluster)
+
+    def install(server, *programs):
+        for name in programs:
+            url = f"https://dl.k8s.io/release/v{KUBERNETES_VERSION}/bin/linux/amd64/{name}"
+            on(server, f"curl -fsSLo /tmp/{name} {url} && install /tmp/{name} /usr/local/bin/")
+
+    def upgrade(server, is_first):
+        node = cluster.node(server)
+        install(server, "kubeadm")
+        on(server, f"kubeadm upgrade {f'apply --yes v{KUBERNETES_VERSION}' if is_first else 'node'}", timeout=900)
+        until("the node is drained", lambda: cluster.client("drain", "--ignore-daemonsets", "--delete-emptydir-data", node, timeout=300))
+        install(server, "kubelet", "kubectl")
+        on(server, "systemctl daemon-reload && systemctl restart kubelet")
+        until("the kubelet is back", lambda: KUBERNETES_VERSION in cluster.client("get", "node", node, "-o", "jsonpath={..kubeletVersion}"))
+        until("the node is schedulable", lambda: cluster.client("uncordon", node))
+        until("the site has recovered", lambda: cluster.client("rollout", "status", "deployment/replicated", timeout=300))
+
+    with serving(cluster):
+        began = time.monotonic()
+        for number, server in enumerate(cluster.servers(CONTROL_PLANE) + cluster.servers(POOL)):
+            upgrade(server, number == 0)
+        seconds = time.monotonic() - began
+    cluster.delete()
+    return f"{seconds:.0f} s"
