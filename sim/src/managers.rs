@@ -135,7 +135,7 @@ async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> R
     let healing = Healing { replace: None, ..healing };
     machines.block_next_drain();
     step(BLOCKED_ROLLOUT, declare(GroupSpec { healing, ..spec(&names, "v3") }), size, size).await?;
-    names.extend((100..).take(3 - size));
+    names.truncate(3);
     let last = GroupSpec { healing, ..spec(&names, "v3") };
     step("a resize", declare(last.clone()), 3, 3).await?;
     updates::update_in_place(machines, &last, plan, run).await

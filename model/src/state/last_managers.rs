@@ -101,40 +101,37 @@ impl GroupState {
 }
 
 /// The flavor properties that usually change in place. If the flavor needs a new machine after all, admission holds the rollout.
-const LIVE_PROPERTIES: [&str; 12] = [
-    "Labels",
-    "Taints",
-    "NodeLabels",
-    "EngineLabels",
-    "AuthorizedKeys",
-    "Sysctls",
-    "Files",
-    "Packages",
-    "Engine",
-    "Version",
-    "Install",
-    "KubeletConfiguration",
-];
+const LIVE_PROPERTIES: [&str; 7] =
+    ["Labels", "Taints", "NodeLabels", "EngineLabels", "AuthorizedKeys", "Sysctls", "Files"];
+/// The same for the software that a `BootService` installs.
+const COMPONENT_PROPERTIES: [&str; 5] = ["Packages", "Engine", "Version", "Install", "KubeletConfiguration"];
 
 /// The template without the flavor properties that need no new machine, also inside a `combo`. The managers apply `AddOns` themselves.
 fn fixed_part(template: &Template, level: u32) -> Template {
-    fn strip(value: &mut Value, has_agents: bool) {
+    fn strip(value: &mut Value, live: &[&str]) {
         match value {
-            Value::Array(items) => items.iter_mut().for_each(|item| strip(item, has_agents)),
+            Value::Array(items) => items.iter_mut().for_each(|item| strip(item, live)),
             Value::Object(fields) => fields.retain(|key, value| {
                 let is = |name: &&str| key.eq_ignore_ascii_case(name);
                 // The `Files` of `BootService.Manager` are written only at boot.
-                strip(value, has_agents && !is(&"Manager"));
+                strip(value, if is(&"Manager") { &[] } else { live });
                 let is_empty = value.as_object().is_some_and(serde_json::Map::is_empty);
-                let is_live = LIVE_PROPERTIES.iter().any(is) || is_empty && is(&"Kubeadm");
-                !(is(&"AddOns") || has_agents && is_live)
+                let is_live = live.iter().any(is) || !live.is_empty() && is_empty && is(&"Kubeadm");
+                !(is(&"AddOns") || is_live)
             }),
             _ => {}
         }
     }
+    let mut live = Vec::new();
+    if level >= 5 {
+        live.extend(LIVE_PROPERTIES);
+        if !crate::boot::settings_in(&template.flavor.properties).is_empty() {
+            live.extend(COMPONENT_PROPERTIES);
+        }
+    }
     let mut template = template.clone();
     if let Ok(mut properties) = serde_json::from_str(template.flavor.properties.as_json()) {
-        strip(&mut properties, level >= 5);
+        strip(&mut properties, &live);
         template.flavor.properties = Opaque::from_json(properties.to_string());
     }
     template
