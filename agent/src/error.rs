@@ -55,6 +55,13 @@ impl Error {
         }
     }
 
+    /// Writes the error to the journal, and returns its text.
+    pub(crate) fn warn(&self) -> String {
+        let text = self.with_cause();
+        crate::console::warn(&text);
+        text
+    }
+
     /// What the operator can do. It may be empty.
     pub fn remedy(&self) -> String {
         match self {

@@ -18,10 +18,8 @@ use std::time::{Duration, Instant};
 use api::proto as pb;
 use api::proto::component_update::Stage;
 use spi::boot::AgentCredential;
-use spi::steps::Step;
 use tokio::sync::watch;
 
-use crate::console;
 use crate::error::Error;
 use components::Components;
 pub(crate) use components::packages_boot_script;
@@ -29,17 +27,13 @@ use enrollment::Enrollment;
 pub(crate) use enrollment::connect_command;
 pub use enrollment::{MANAGERS, STATE_DIR, install, install_command};
 use link::Link;
-use machine::Machine;
+use machine::{Machine, parse_steps};
 pub(crate) use script::ADDRESS;
 use worker::Worker;
 
 /// How often the agent corrects what has drifted, and tries a failed step again.
 const CONVERGE_INTERVAL: Duration = Duration::from_secs(300);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(180);
-
-fn parse_steps(json: &str) -> Result<Vec<Step>, Error> {
-    serde_json::from_str(json).map_err(Error::DamagedAgentData)
-}
 
 /// Applies a JSON list of steps once, as a boot does. The boot has installed the components.
 pub async fn apply(state_dir: &Path, steps: &str) -> Result<(), Error> {
@@ -151,7 +145,7 @@ impl Agent<'_> {
         }
         if !assignment.network.is_empty() {
             let applied = self.network.apply(&parse_steps(&assignment.network)?).await;
-            self.network_failure = applied.err().map(|error| warn(&error)).unwrap_or_default();
+            self.network_failure = applied.err().map(|error| error.warn()).unwrap_or_default();
         }
         if !assignment.steps.is_empty() {
             self.generation = generation;
@@ -163,11 +157,4 @@ impl Agent<'_> {
         self.assignments.send_replace(assignment);
         Ok(())
     }
-}
-
-/// Writes the error to the journal, and returns its text.
-fn warn(error: &Error) -> String {
-    let text = error.with_cause();
-    console::warn(&text);
-    text
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use api::proto as pb;
 use api::proto::component_update::Stage;
@@ -59,18 +59,19 @@ fn component_of(step: &Step) -> Component {
     }
 }
 
-/// Changes the entries of the JSON file in which the two steps differ. Other entries stay.
-fn write_settings(wanted: &Step, known: &Step) -> io::Result<()> {
+/// The JSON file with the entries in which the two steps differ. Other entries stay. `None` if nothing changes.
+fn edited_settings(wanted: &Step, known: &Step) -> io::Result<Option<(PathBuf, Entry)>> {
     let (settings, known) = (component_of(wanted).settings, component_of(known).settings);
     let keys = known.keys().chain(settings.keys());
     let changed = Vec::from_iter(keys.filter(|key| known.get(*key) != settings.get(*key)));
     if changed.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let path = std::fs::canonicalize(&wanted.path).unwrap_or_else(|_| wanted.path.clone().into());
+    let invalid = |error| io::Error::other(format!("{} is not a JSON object: {error}", wanted.path));
     let (mut object, mode): (Map<String, Value>, u32) = match read(&path)? {
         Some(Entry::File { bytes, mode }) if !bytes.trim_ascii().is_empty() => {
-            (serde_json::from_slice(&bytes)?, mode)
+            (serde_json::from_slice(&bytes).map_err(invalid)?, mode)
         }
         _ => (Map::new(), 0o644),
     };
@@ -80,7 +81,11 @@ fn write_settings(wanted: &Step, known: &Step) -> io::Result<()> {
             None => object.remove(key),
         };
     }
-    replace(&path, &Entry::File { bytes: format!("{:#}\n", Value::Object(object)).into_bytes(), mode })
+    Ok(Some((path, Entry::File { bytes: format!("{:#}\n", Value::Object(object)).into_bytes(), mode })))
+}
+
+fn write_settings(wanted: &Step, known: &Step) -> io::Result<()> {
+    edited_settings(wanted, known)?.map_or(Ok(()), |(path, entry)| replace(&path, &entry))
 }
 
 pub(super) struct Components {
@@ -167,8 +172,12 @@ impl Components {
         steps: &[Step],
         installer: &Installer<'_>,
     ) -> Result<bool, Error> {
-        for (step, _) in self.changes(steps) {
-            if let Err(error) = installer.run(&component_of(step).prepare).await {
+        for (step, old) in self.changes(steps) {
+            let prepare = async {
+                edited_settings(step, &old)?;
+                installer.run(&component_of(step).prepare).await
+            };
+            if let Err(error) = prepare.await {
                 let failure = format!("cannot prepare the update of {}: {error}", step.name);
                 return self.fail(attempt, failure).map(|()| false);
             }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use api::{Addresses, Client, JoinToken, proto as pb, tls};
 
 use super::enrollment::Enrollment;
-use crate::console;
 use crate::error::Error;
 
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -62,7 +61,7 @@ impl Link {
     pub(super) async fn pause_after(&mut self, error: &Error) {
         // An outage gets a few lines in the journal, however long it lasts.
         if self.pause < MAX_RETRY_INTERVAL {
-            console::warn(&error.with_cause());
+            error.warn();
         }
         // After a rotation of the certificate authority, only the other token works.
         self.token_index += 1;

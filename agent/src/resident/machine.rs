@@ -60,6 +60,10 @@ enum Change {
     SetParameter(String),
 }
 
+pub(super) fn parse_steps(json: &str) -> Result<Vec<Step>, Error> {
+    serde_json::from_str(json).map_err(Error::DamagedAgentData)
+}
+
 fn entry_names(lists: &BTreeMap<String, Vec<String>>) -> BTreeMap<String, BTreeSet<String>> {
     let names = |list: &Vec<String>| list.iter().map(|entry| edits::entry_name(entry).to_owned()).collect();
     lists.iter().map(|(key, list)| (key.clone(), names(list))).collect()

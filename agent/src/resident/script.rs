@@ -20,6 +20,8 @@ pub(crate) const ADDRESS: &str = "step-address";
 const SCRIPT: &str = "step-agent-script";
 /// The output of the latest script.
 const LOG: &str = "step-agent-log";
+/// That of the latest script that has failed, which a rollback does not overwrite unless it fails too.
+const FAILURE_LOG: &str = "step-agent-failure-log";
 
 /// The error has the last line that the script has printed.
 pub(super) async fn run_script(script: &str) -> io::Result<()> {
@@ -76,6 +78,7 @@ impl Installer<'_> {
             return Ok(());
         }
         let output = fs::read(&log_path)?;
+        fs::rename(&log_path, directory.join(FAILURE_LOG))?;
         let output = String::from_utf8_lossy(&output);
         let lines = Vec::from_iter(output.lines().map(str::trim).filter(|it| !it.is_empty()));
         Err(io::Error::other(match status.code() {

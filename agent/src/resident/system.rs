@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use api::proto as pb;
 use kit::boot::APT_CHANGE;
@@ -21,6 +22,9 @@ const DEFERRED: &str = "step-agent-deferred";
 /// Exists from the order to reboot until the reboot, which empties `/run`.
 const REBOOT_PENDING: &str = "/run/infrakit-reboot";
 const REBOOT_REQUIRED: &str = "/run/reboot-required";
+const RUNTIME_WORKS: &str = include_str!("runtime_works.sh");
+/// Kubernetes takes longest, with 50 s.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(75);
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,6 +34,8 @@ struct Record {
     patch_failure: String,
     /// The latest order to reboot.
     reboot: u64,
+    /// The latest order after which the machine has come back.
+    rebooted: u64,
 }
 
 pub(super) struct System {
@@ -45,8 +51,20 @@ impl System {
         is_service(state_dir).then(open).transpose()
     }
 
-    fn rebooted(&self) -> u64 {
-        if Path::new(REBOOT_PENDING).exists() { 0 } else { self.record.reboot }
+    /// An orchestrator calls a node ready until it misses its heartbeats. So a reboot ends only when the runtime works, or when the
+    /// orchestrator must have noticed that it does not.
+    pub(super) async fn finish_reboot(&mut self) -> Result<(), Error> {
+        if self.record.rebooted == self.record.reboot || Path::new(REBOOT_PENDING).exists() {
+            return Ok(());
+        }
+        let wait = async {
+            while run_script(RUNTIME_WORKS).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        };
+        let _ = tokio::time::timeout(HEARTBEAT_TIMEOUT, wait).await;
+        self.record.rebooted = self.record.reboot;
+        self.save()
     }
 
     pub(super) fn report(&self) -> pb::OperatingSystem {
@@ -55,7 +73,7 @@ impl System {
             patched: self.record.patched,
             patch_failure: self.record.patch_failure.clone(),
             needs_reboot: Path::new(REBOOT_REQUIRED).exists() || self.deferred.exists(),
-            rebooted: self.rebooted(),
+            rebooted: self.record.rebooted,
         }
     }
 
@@ -87,7 +105,7 @@ impl System {
 
     /// Carries out each order once. 0 is no order.
     pub(super) async fn reboot(&mut self, order: u64, installer: &Installer<'_>) -> Result<(), Error> {
-        if order == 0 || order == self.rebooted() {
+        if order == 0 || order == self.record.rebooted {
             return Ok(());
         }
         if self.deferred.exists() {

@@ -10,10 +10,9 @@ use spi::steps::{Step, digest};
 use tokio::sync::watch;
 
 use super::components::Components;
-use super::machine::Machine;
+use super::machine::{Machine, parse_steps};
 use super::script::Installer;
 use super::system::System;
-use super::{parse_steps, warn};
 use crate::error::Error;
 
 /// Steps that the agent could not apply.
@@ -61,10 +60,14 @@ impl<'a> Worker<'a> {
     }
 
     pub(super) async fn run(mut self) -> Result<Infallible, Error> {
+        if let Some(system) = &mut self.system {
+            system.finish_reboot().await?;
+            self.publish();
+        }
         while self.assignments.changed().await.is_ok() {
             let assignment = self.assignments.borrow_and_update().clone();
             if let Err(error) = self.carry_out(&assignment).await {
-                warn(&error);
+                error.warn();
             }
             self.publish();
         }
@@ -101,7 +104,7 @@ impl<'a> Worker<'a> {
             self.machine.set_generation((assignment.lineage, assignment.index));
             self.failure = self.machine.apply(&steps).await.err().map(|error| Failure {
                 digest: digest(&steps),
-                message: warn(&error),
+                message: error.warn(),
                 attempt: assignment.attempt,
             });
             self.components.observe(&steps)?;

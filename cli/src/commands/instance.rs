@@ -91,7 +91,10 @@ pub(crate) enum InstanceVerb {
         #[arg(long)]
         allow_data_loss: bool,
     },
-    /// Restart a member, if its instance plugin supports restarts
+    /// Drain a member, restart it, and return it to service
+    ///
+    /// Name the member by GROUP/SLOT, by its instance ID, or by its host name. Its agent or its instance plugin
+    /// restarts it. A service that cannot move to another member is down meanwhile.
     ///
     /// The restart waits while too many other members are unavailable. Updating.MaxUnavailable in the group's
     /// spec sets that limit.

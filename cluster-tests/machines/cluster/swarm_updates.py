@@ -226,6 +226,20 @@ def restart(cluster):
     return f"restarted in {seconds:.0f} s; none of {len(requests)} requests failed"
 
 
+def dead_after_restart(cluster):
+    """Swarm calls a node ready for some seconds after its Docker has died, which must not end the restart."""
+    begin(cluster)
+    server, config = cluster.servers(POOL)[0], "/etc/docker/daemon.json"
+    original = on(server, f"cat {config}")
+    on(server, f"cat >{config}", text=json.dumps(json.loads(original) | BAD_SETTING))
+    LAPTOP.show("infrakit", "instance", "restart", cluster.member(server), "--wait", "--timeout=30s", succeeds=False)
+    on(server, f"cat >{config} && systemctl reset-failed docker docker.socket && systemctl restart docker", text=original)
+    cluster.until_healthy()
+    manager = cluster.servers(CONTROL_PLANE)[0]
+    cluster.infrakit("instance", "restart", cluster.member(manager), "--wait", timeout=900)
+    return "the command waits for Docker, and outlasts the restart of a manager"
+
+
 def by_hand(cluster, repository, update):
     """Docker's documented steps for each node in turn: drain, update, activate. The cluster no longer matches its file afterwards."""
     path, text = source(repository)
@@ -270,4 +284,4 @@ def patches_by_hand(cluster):
     return by_hand(cluster, "security", update)
 
 
-TRIALS = [docker_upgrade, docker_upgrade_kills, patches, restart, docker_upgrade_by_hand, patches_by_hand]
+TRIALS = [docker_upgrade, docker_upgrade_kills, patches, restart, dead_after_restart, docker_upgrade_by_hand, patches_by_hand]

@@ -135,6 +135,20 @@ fn holder(it: &Occupied) -> Holder {
     (it.generation, it.template)
 }
 
+/// How far an update with a drain has come.
+enum Progress {
+    /// The text says what is awaited.
+    Pending(String),
+    /// The agent has downloaded the update, and the member has to leave its load balancers.
+    Prepared,
+    /// The member has its earlier components, and may have work. The text says why the update has failed, if it has.
+    Undone(String),
+    /// The member has the new components, and must still pass a health check.
+    Installed,
+    /// The member has the new components, and no health check is awaited.
+    Finished,
+}
+
 /// The result of a call. There are no more of them than calls, whose number is limited.
 enum Completion {
     Performed(IntentId, Outcome, Arc<Notes>),
@@ -142,7 +156,7 @@ enum Completion {
     Health(InstanceRef, Option<Holder>, crate::world::Verdict),
     Tended(InstanceRef, Revision, Upkeep, Result<(), String>),
     /// How far the member's update to this template has come, for which it is drained.
-    Disrupted(InstanceRef, Revision, Result<disruption::Progress, String>),
+    Disrupted(InstanceRef, Revision, Result<Progress, String>),
     /// How members of the first template get the second one.
     Compared(Revision, Revision, Result<Effect, String>),
     Validated(model::Revision, Vec<Rejection>),

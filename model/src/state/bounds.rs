@@ -52,6 +52,8 @@ pub enum TurnReason {
     ControlPlane,
     /// A failure has stopped its rollout.
     Failed,
+    /// It was rolled back after this group's rollout had begun.
+    TakenBack,
 }
 
 /// The machines of managers, with the names of the managers.

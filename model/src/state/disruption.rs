@@ -33,11 +33,13 @@ impl State {
                 && peer.spec.template.makes_managers()
                 && peer.has_outdated()
                 && !peer.rollout.is_held_by_members();
-            let has_rolled_back = peer.rollout.back
-                && peer.rollout.since >= own.rollout.began
-                && peer.rollout.cause.as_ref().is_some_and(Cause::is_failure);
-            let reason = if peer.is_stopped_by_failure() || has_rolled_back && !own.rollout.back {
+            // One apply gives all pools the same change, which the others must not get after one pool has given it up.
+            let is_taken_back =
+                peer.rollout.back && peer.rollout.began > own.rollout.since && !own.rollout.back;
+            let reason = if peer.is_stopped_by_failure() {
                 TurnReason::Failed
+            } else if is_taken_back {
+                TurnReason::TakenBack
             } else if goes_first {
                 TurnReason::ControlPlane
             } else if peer.has_disruption() {
@@ -79,6 +81,13 @@ impl GroupState {
             && self.intents.is_empty()
             && self.roster.ready() >= self.desired()
             && !self.has_disruption()
+            && self.drained_by_hand().next().is_none()
+    }
+
+    /// The members that count as ready, although a user has drained them with the orchestrator's tools.
+    fn drained_by_hand(&self) -> impl Iterator<Item = &InstanceRef> {
+        let drained = self.care.marks.iter().filter(|(_, mark)| mark.maintenance.is_some()).map(|(it, _)| it);
+        drained.filter(|it| self.occupied(it).is_some_and(|it| it.is_ready()))
     }
 
     /// Whether work stops while the member is drained, because its data stays there or its group has no other member.
@@ -92,7 +101,12 @@ impl GroupState {
         // A manager that is not ready may still vote, so the others must be a quorum in any case.
         let others_ready = self.roster.ready().saturating_sub(usize::from(member.is_ready()));
         let keeps_quorum = !self.spec.template.makes_managers() || others_ready + 1 >= self.desired();
+        let by_hand = self.drained_by_hand().count();
+        let keeps_capacity = by_hand == 0
+            || self.drained_by_hand().any(|it| it == instance)
+            || self.serving() + self.away_at_once() > self.desired() + by_hand;
         self.may_update(slot, instance)
+            && keeps_capacity
             && self.care.mark(instance).asked.is_none()
             && !self.has_disruption()
             && self.can_spare(instance)

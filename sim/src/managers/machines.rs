@@ -1,6 +1,7 @@
 //! A provider whose instances run managers.
 
-pub(super) mod agents;
+mod agents;
+pub(super) mod software;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,7 +27,7 @@ use tokio::time::Instant;
 use crate::cluster::{CLUSTER, NobodyJoins, address};
 use crate::net::{Net, answer};
 use crate::story::Run;
-use agents::Software;
+use software::Software;
 
 /// The boot script fails before it starts the manager.
 const FAILS_EARLY: &str = "fails-early";

@@ -7,9 +7,8 @@ use model::joining::JOIN_TOKEN;
 use model::{Change, GroupSpec, Millis, Opaque};
 use tokio::time::{sleep, timeout};
 
-use super::GROUP;
 use super::machines::Machines;
-use super::machines::agents::{BROKEN_RELEASE, STRANDING_RELEASE};
+use super::machines::software::{BROKEN_RELEASE, STRANDING_RELEASE};
 use crate::story::{Plan, Run};
 
 /// This outlasts every outage of an agent in one step.
@@ -48,7 +47,8 @@ impl Updates<'_> {
 
     async fn complete(&mut self, what: &str, release: &str) -> Result<(), String> {
         self.declare(release).await;
-        self.until(what, |it| it.all_serve(&properties(release)) && it.is_whole(GROUP, 3, 3)).await
+        let group = self.spec.id.as_str();
+        self.until(what, |it| it.all_serve(&properties(release)) && it.is_whole(group, 3, 3)).await
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn update_in_place(
     run: &mut Run,
 ) -> Result<(), String> {
     let made = machines.made();
-    let mut spec = spec.clone();
+    let (group, mut spec) = (&spec.id, spec.clone());
     spec.updating.healthy_deadline = Some(DEADLINE);
     let mut updates = Updates { machines, spec, faults: u64::from(plan.faults) / 3, run };
     updates.complete("an update", "one").await?;
@@ -69,7 +69,7 @@ pub(super) async fn update_in_place(
     let bad = [BROKEN_RELEASE, STRANDING_RELEASE][raft::between(0, 1) as usize];
     updates.declare(bad).await;
     let is_rolled_back = |it: &Machines| bad == STRANDING_RELEASE || it.all_serve(&properties("two"));
-    updates.until("a failing update", |it| it.is_stopped(GROUP) && is_rolled_back(it)).await?;
+    updates.until("a failing update", |it| it.is_stopped(group.as_str()) && is_rolled_back(it)).await?;
     updates.complete("a reverted update", "two").await?;
     match (machines.take_bad_installations(), machines.made() - made) {
         (1, 0) => Ok(()),

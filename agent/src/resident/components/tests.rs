@@ -88,3 +88,13 @@ async fn after_a_failed_rollback_even_the_earlier_steps_are_installed_again() {
     assert_eq!(host.read("calls"), "a2 a1 a1 ");
     assert_eq!(host.open().digest(), components_digest(&earlier));
 }
+
+#[tokio::test]
+async fn a_damaged_settings_file_stops_the_update_before_the_drain() {
+    let host = Host::new();
+    fs::write(host.0.path().join("a.json"), r#"{"by-hand": 1,}"#).unwrap();
+    let installer = Installer { state_dir: host.0.path(), environment: BTreeMap::new() };
+    assert!(!host.open().prepare(7, &host.steps("2", &json!({})), &installer).await.unwrap());
+    assert!(host.open().update().unwrap().failure.contains("a.json is not a JSON object"));
+    assert_ne!(host.open().digest(), MIXED_COMPONENTS);
+}

@@ -120,7 +120,13 @@ async fn follow(
         return until_converged(client, &key(&member.group)?, deadline).await;
     }
     let name = place(member);
-    let check = async || progress(&diagnosis::reads::group(client, &member.group).await?, member, order);
+    let check = async || match diagnosis::reads::group(client, &member.group).await {
+        // The member may run the only manager.
+        Err(error) if order == Order::Restart && error.code == api::Code::Unavailable => {
+            Ok(ControlFlow::Continue("waiting for a manager to answer".to_owned()))
+        }
+        group => progress(&group?, member, order),
+    };
     deadline.poll(&name, &format!("why {name}"), check).await?;
     report::note(&format!("{name}: done"));
     Ok(())

@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const BUSY_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A daily window opens again after this time.
 const PATCH_INTERVAL: Millis = Millis::seconds(20 * 3600);
-const RETRY_INTERVAL: Millis = Millis::seconds(15 * 60);
+const RETRY_INTERVAL: Millis = Millis::seconds(5 * 60);
 /// The agent gives up before this.
 const PATCH_TIMEOUT: Millis = Millis::seconds(35 * 60);
 /// Workloads that stay down after a reboot, and a reboot that stays refused, are reported after this long.
@@ -205,14 +205,14 @@ impl Maintenance {
         {
             let message =
                 format!("the maintenance has stopped after the reboot of {}: {}", member.id, self.stranded);
-            return problem(message, "infrakit doctor".to_owned());
+            return problem(message, format!("infrakit ssh {}", member.id));
         }
         if let Some(it) = machines.iter().find(|it| !it.patches.failure.is_empty()) {
             let message = format!(
                 "the maintenance has stopped, because {} cannot install its security updates: {}",
                 it.member.id, it.patches.failure
             );
-            return problem(message, "infrakit doctor".to_owned());
+            return problem(message, format!("infrakit ssh {}", it.member.id));
         }
         if let Some((_, why)) = self.refused.as_ref().filter(|(since, _)| now.since(*since) >= REPORT_AFTER)
             && machines.iter().any(|it| it.patches.needs_reboot)

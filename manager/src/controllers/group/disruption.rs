@@ -12,7 +12,7 @@ use model::state::TemplateRecord;
 use model::{Description, GroupId, GroupState, InstanceRef, Millis, Revision, Timestamp};
 use spi::interface::MAINTENANCE;
 
-use super::{Completion, Reconciler, holds};
+use super::{Completion, Progress, Reconciler, holds};
 use crate::controllers::caught::{DEFECT, caught};
 use crate::controllers::shared::Shared;
 use crate::lease::Lease;
@@ -23,19 +23,6 @@ use crate::world::{AgentReply, AgentRequest, Upkeep, World};
 const REPEAT_AFTER: Millis = Millis(100);
 const WORKLOAD_CHECKS: u32 = 20;
 const WORKLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-pub(super) enum Progress {
-    /// The text says what is awaited.
-    Pending(String),
-    /// The agent has downloaded the update, and the member has to leave its load balancers.
-    Prepared,
-    /// The member has its earlier components, and may have work. The text says why the update has failed, if it has.
-    Undone(String),
-    /// The member has the new components, and must still pass a health check.
-    Installed,
-    /// The member has the new components, and no health check is awaited.
-    Finished,
-}
 
 struct Update<W> {
     shared: Arc<Shared<W>>,
@@ -209,6 +196,11 @@ impl<W: World> Reconciler<W> {
         });
     }
 
+    fn show_wait(&mut self, instance: InstanceRef, template: Revision, until: Timestamp, message: String) {
+        let pause = Backoff { since: until, failures: 0, capacity_refusals: 0, template, until, message };
+        self.observed.held_off.insert(instance, pause);
+    }
+
     pub(super) fn on_disrupted(
         &mut self,
         instance: InstanceRef,
@@ -226,13 +218,13 @@ impl<W: World> Reconciler<W> {
                 tracing::warn!(group = %self.id, %instance, %message, "a step of an update has failed; retrying");
                 return self.hold_off(instance, group.target, now, &message);
             }
-            Ok(Progress::Prepared) => return self.prepared_update = Some(instance),
+            Ok(Progress::Prepared) => {
+                self.prepared_update = Some(instance.clone());
+                let message = "its agent installs the update when its work has moved".to_owned();
+                return self.show_wait(instance, template, now, message);
+            }
             Ok(Progress::Pending(message)) => {
-                let until = now + REPEAT_AFTER;
-                let pause =
-                    Backoff { since: now, failures: 0, capacity_refusals: 0, template, until, message };
-                self.observed.held_off.insert(instance, pause);
-                return;
+                return self.show_wait(instance, template, now + REPEAT_AFTER, message);
             }
             Ok(Progress::Undone(message)) => {
                 self.remarks.push(Fact::UpdateUndone { instance: instance.clone(), message });

@@ -76,7 +76,7 @@ pub(super) struct Downtime(BTreeMap<String, Vec<String>>);
 impl Downtime {
     fn describe<'a>(members: impl IntoIterator<Item = &'a String>) -> String {
         let members = Vec::from_iter(members.into_iter().map(String::as_str));
-        format!("the change means downtime, because it restarts {}", excerpt(&members.join(", ")))
+        format!("the change means downtime, because it drains {}", excerpt(&members.join("; ")))
     }
 
     pub(super) fn warning(&self, group: &str) -> Option<String> {
@@ -128,8 +128,8 @@ impl Service {
                 effects.insert(template, effect);
                 if effect == Effect::Drain {
                     let why = match group.keeps_volumes_on(member) {
-                        true => format!("{} (which holds {})", member.id, group.volumes.describe(member)),
-                        false => format!("{} (the only machine of `{}`)", member.id, spec.id),
+                        true => format!("{}, which holds {}", member.id, group.volumes.describe(member)),
+                        false => format!("{}, the only machine of `{}`", member.id, spec.id),
                     };
                     downtime.0.entry(spec.id.to_string()).or_default().push(why);
                 }

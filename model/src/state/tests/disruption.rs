@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::command::{MemberOrder, Order};
+use crate::command::{MemberOrder, Order, Steer};
 use crate::ids::{InstanceRef, Revision};
 use crate::objects::{check, key};
 
@@ -152,17 +152,28 @@ fn only_a_revert_or_the_deadline_supersedes_an_update() {
 }
 
 #[test]
-fn a_control_plane_that_rolls_back_stops_the_workers() {
-    let mut machine = Machine::with_pools(2, false);
-    let mut control_plane = pool(CONTROL_PLANE, 3, 2);
-    control_plane.updating.on_failure = crate::group::spec::OnFailure::Rollback;
-    machine.commit(pool(WORKERS, 2, 2));
-    machine.commit(control_plane);
-    assert!(machine.drains(CONTROL_PLANE, 0));
-    machine.tell(
-        CONTROL_PLANE,
-        Fact::UpdateUndone { instance: member(CONTROL_PLANE, 0), message: "no good".into() },
-    );
+fn a_control_plane_that_is_rolled_back_stops_the_workers() {
+    let steer = |group: &str, steer| Change::Object {
+        key: ObjectKey::group(&group.into()),
+        verb: Verb::Rollout(steer),
+    };
+    let mut machine = Machine::with_new_release();
+    machine.state.time = machine.state.time + Millis::seconds(1);
+    machine.apply(steer(CONTROL_PLANE, Steer::Abort));
     assert!(machine.pool(CONTROL_PLANE).rollout.back);
     assert!(!machine.drains(WORKERS, 0));
+    machine.apply(steer(WORKERS, Steer::Pause));
+    machine.apply(steer(WORKERS, Steer::Resume));
+    assert!(machine.drains(WORKERS, 0));
+}
+
+#[test]
+fn a_node_that_a_user_has_drained_counts_as_out_of_service() {
+    let mut machine = Machine::with_pools(2, false);
+    let workers = machine.state.groups.get_mut(&GroupId::new(WORKERS)).map(std::sync::Arc::make_mut).unwrap();
+    workers.care.update(&member(WORKERS, 0), |it| it.maintenance = Some(Default::default()));
+    assert!(!machine.reboots(WORKERS, 1));
+    machine.commit(pool(WORKERS, 2, 2));
+    assert!(!machine.drains(WORKERS, 1));
+    assert!(machine.drains(WORKERS, 0));
 }

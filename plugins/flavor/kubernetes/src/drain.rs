@@ -21,7 +21,7 @@ use crate::cordon::{
     is_in_maintenance, leave_maintenance,
 };
 use crate::load_balancers;
-use crate::machine::{Machine, belongs_to_node, readiness};
+use crate::machine::{Machine, belongs_to_node, has_ended, readiness};
 use crate::properties::{Properties, Role};
 use crate::recovery::{self, WORKLOADS_BEFORE};
 
@@ -53,10 +53,6 @@ impl From<String> for Unfinished {
 /// The message of a drain that waits for the Node's own pods or volumes. Replacing another machine would not end that wait.
 fn held(why: &str) -> String {
     format!("it is {}: {why}", spi::HELD_BY_WORKLOADS)
-}
-
-pub(crate) fn has_ended(pod: &Pod) -> bool {
-    matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
 
 /// Whether a drain has to wait for the pod.

@@ -127,6 +127,10 @@ pub(crate) fn readiness(node: &Node) -> (&str, &str) {
     })
 }
 
+pub(crate) fn has_ended(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"))
+}
+
 /// Whether it is a static pod or the pod of a DaemonSet.
 pub(crate) fn belongs_to_node(pod: &Pod) -> bool {
     pod.annotations().contains_key(MIRROR_POD)

@@ -9,8 +9,7 @@ use kube::{Api, ResourceExt};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{ApiServer, list};
-use crate::drain::has_ended;
-use crate::machine::MIRROR_POD;
+use crate::machine::{MIRROR_POD, has_ended};
 
 /// The annotation with the workloads that a Node had when its latest maintenance began.
 pub(crate) const WORKLOADS_BEFORE: &str = "infrakit.io/workloads-before";

@@ -3,15 +3,15 @@
 use types::tags::Tags;
 
 use crate::engine::{Engine, Labels, Node, NodeSpec, State, Trouble};
+use crate::link;
 use crate::verdict::Who;
-use crate::{link, node_labels};
 
 /// The old member's link follows.
 const NOTE_PREFIX: &str = "infrakit-labels-";
 
 fn set_by_hand(node: &Node) -> Labels {
     let mut labels = node.spec.labels.clone();
-    labels.retain(|name, _| !name.starts_with("infrakit") && !node_labels::is_declared(node, name));
+    labels.retain(|name, _| !name.starts_with("infrakit") && !link::is_declared(node, name));
     labels
 }
 

@@ -6,6 +6,8 @@ use std::fmt::Write;
 use sha2::{Digest, Sha256};
 use types::tags::{self, Tags};
 
+use crate::engine::Node;
+
 /// The key of the link's value, which is unique.
 pub(crate) const KEY: &str = "infrakit_link";
 /// The key of what the link is for.
@@ -17,6 +19,13 @@ const CREATED: &str = "infrakit_link_created";
 pub(crate) const BOOT: &str = "infrakit_link_boot";
 /// The tag with the id of the Swarm.
 pub(crate) const CLUSTER: &str = "infrakit.cluster.id";
+
+/// The node label with the names of the declared labels, separated by spaces.
+pub(crate) const DECLARED: &str = "infrakit_link_declared";
+
+pub(crate) fn is_declared(node: &Node, name: &str) -> bool {
+    node.spec.labels.get(DECLARED).is_some_and(|names| names.split(' ').any(|it| it == name))
+}
 
 /// The length of a value, as in Docker's InfraKit.
 const LENGTH: usize = 16;

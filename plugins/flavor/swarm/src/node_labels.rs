@@ -3,14 +3,8 @@
 use spi::{Class, Error};
 
 use crate::engine::{Engine, Labels, Node, NodeSpec};
+use crate::link::{DECLARED, is_declared};
 use crate::pinning;
-
-/// The node label with the names of the declared labels, separated by spaces.
-const DECLARED: &str = "infrakit_link_declared";
-
-pub(crate) fn is_declared(node: &Node, name: &str) -> bool {
-    node.spec.labels.get(DECLARED).is_some_and(|names| names.split(' ').any(|it| it == name))
-}
 
 /// Whether the node has never had declared labels, as when it has just joined.
 pub(crate) fn is_unlabelled(node: &Node, declared: &Labels) -> bool {

@@ -86,7 +86,7 @@ pub(crate) fn labels(node: &Node) -> (Labels, Labels) {
     shared.extend(node.plugins.iter().map(|(kind, name)| (plugin_label(kind, name), String::new())));
     for (key, value) in &node.spec.labels {
         // A new member lacks the labels that were set with `docker node update`.
-        let labels = if crate::node_labels::is_declared(node, key) { &mut shared } else { &mut own };
+        let labels = if link::is_declared(node, key) { &mut shared } else { &mut own };
         labels.extend([label(NODE_LABELS, key, value)]);
     }
     for (key, value) in &node.labels {

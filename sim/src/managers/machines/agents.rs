@@ -1,76 +1,9 @@
-//! The software on the machines, and the agents that update it. The checks use what the machines do, and not what the managers believe.
-
-use std::time::Duration;
+//! The agents that update the machines. The checks use what the machines do, and not what the managers believe.
 
 use manager::{AgentReply, AgentRequest};
-use model::Timestamp;
-use tokio::time::Instant;
 
+use super::software::{BROKEN_RELEASE, Installation, STRANDING_RELEASE, Software, later};
 use super::{Machines, sleep_between};
-
-/// Its installation fails, and the agent rolls it back.
-pub(crate) const BROKEN_RELEASE: &str = "broken";
-/// It installs, and the machine's workloads do not start with it.
-pub(crate) const STRANDING_RELEASE: &str = "stranding";
-
-#[derive(Default)]
-pub(super) struct Software {
-    /// The flavor's properties that the machine has.
-    pub(super) release: String,
-    is_drained: bool,
-    installing: Option<Installation>,
-    failed: Option<Timestamp>,
-    has_tried_bad_release: bool,
-    agent_down_until: Option<Instant>,
-}
-
-struct Installation {
-    attempt: Timestamp,
-    release: String,
-    ends: Instant,
-}
-
-fn later(least: u64, most: u64) -> Instant {
-    Instant::now() + Duration::from_millis(raft::between(least, most))
-}
-
-impl Software {
-    pub(super) fn new(release: &str) -> Self {
-        Self { release: release.to_owned(), ..Self::default() }
-    }
-
-    pub(super) fn works(&self) -> bool {
-        self.installing.as_ref().is_none_or(|it| it.ends <= Instant::now())
-    }
-
-    pub(super) fn runs_workloads(&self) -> bool {
-        !self.release.contains(STRANDING_RELEASE)
-    }
-
-    /// An interrupted installation begins again when the agent is back.
-    pub(super) fn kill_agent(&mut self) {
-        let back = later(1000, 90_000);
-        self.agent_down_until = Some(back);
-        if let Some(it) = self.installing.as_mut().filter(|it| it.ends > Instant::now()) {
-            it.ends = back + Duration::from_secs(5);
-        }
-    }
-
-    fn reply(&mut self, release: &str, attempt: Timestamp) -> AgentReply {
-        match self.installing.take_if(|it| it.ends <= Instant::now()) {
-            Some(it) if it.release.contains(BROKEN_RELEASE) => self.failed = Some(it.attempt),
-            Some(it) => self.release = it.release,
-            None => {}
-        }
-        match self {
-            Self { installing: Some(_), .. } => AgentReply::Working,
-            _ if self.agent_down_until > Some(Instant::now()) => AgentReply::Waiting("silent".into()),
-            _ if self.failed == Some(attempt) => AgentReply::Failed("it does not start".into()),
-            _ if self.release == release => AgentReply::Done,
-            _ => AgentReply::Prepared,
-        }
-    }
-}
 
 impl Machines {
     fn violate(&self, violation: String) {

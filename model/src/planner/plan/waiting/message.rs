@@ -156,6 +156,9 @@ impl fmt::Display for Wait {
                     TurnReason::Busy => "has a machine out of service",
                     TurnReason::ControlPlane => "is the control plane, and is updated first",
                     TurnReason::Failed => "has a rollout that has failed",
+                    TurnReason::TakenBack => {
+                        "was rolled back; apply a corrected file, or pause and resume this rollout to continue without it"
+                    }
                 };
                 write!(f, "Waiting for group `{group}`, which {why}.")
             }
