@@ -180,14 +180,14 @@ def replace(cluster):
 
 
 def missing_version(cluster):
-    """Even with the consent, no machine goes before its replacement is known to be possible."""
-    original = cluster.read()
+    """Even with the consent, no machine goes for a version that cannot be installed."""
+    original, machines = cluster.read(), cluster.identities()
     spec = changed(original, cluster.flavor.title(), Version="1.34.99" if cluster.is_kubernetes else "28.5")
-    check_refused(cluster, ("apply", write_draft(cluster, spec), "--yes"))
-    accepted, _ = attempt(cluster, "apply", "draft.yaml", "--yes", CONSENT)
+    accepted, _ = attempt(cluster, "apply", write_draft(cluster, spec), "--yes", CONSENT)
     if accepted:
         outlast_healing(cluster)
         cluster.apply(original)
+    check(cluster.identities() == machines, "a machine was replaced")
 
 
 def drain_and_reboot(cluster):

@@ -174,6 +174,8 @@ fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Fail
 pub(crate) fn with_bad_change(file: &ClusterFile, pool: &NodePool) -> Value {
     let mut properties = file.properties.clone();
     let flavor = field(pool_in(&mut properties, pool), &["Flavor"]);
+    // A version alone may change in place, but the boot's environment needs new machines.
+    *field(flavor, &["BootService", "Environment", "INFRAKIT_DRILL"]) = json!("bad-change");
     if file.cluster.is_kubernetes() {
         *field(flavor, &["Install", "ContainerdVersion"]) = json!("99.0");
         // The flavor refuses both fields together. Null also removes a runtime that the file sets for the whole cluster.
@@ -217,6 +219,10 @@ mod tests {
                 |name| cluster_expand::release::written_install(&changed, &changed.workers[0], name);
             assert_eq!(written("ContainerdVersion"), Some(&json!("99.0")));
             assert_eq!(written("Runtime"), Some(&Value::Null));
+            assert!(
+                changed.workers[0].flavor["BootService"]["Environment"].is_object(),
+                "it would change in place"
+            );
         }
     }
 
