@@ -138,7 +138,9 @@ def kubernetes_by_hand(cluster):
     def upgrade(server, is_first):
         node = cluster.node(server)
         install(server, "kubeadm")
-        on(server, f"kubeadm upgrade {f'apply --yes v{KUBERNETES_VERSION}' if is_first else 'node'}", timeout=900)
+        # That check waits for the pause image to exit, which the lab's never does.
+        action = f"apply --yes --ignore-preflight-errors=CreateJob v{KUBERNETES_VERSION}" if is_first else "node"
+        on(server, f"kubeadm upgrade {action}", timeout=900)
         until("the node is drained", lambda: cluster.client("drain", "--ignore-daemonsets", "--delete-emptydir-data", node, timeout=300))
         install(server, "kubelet", "kubectl")
         on(server, "systemctl daemon-reload && systemctl restart kubelet")
