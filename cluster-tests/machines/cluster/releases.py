@@ -64,6 +64,9 @@ def from_release(cluster, program):
     cluster.apply(cluster.read())
     data_events.new_template(cluster)
     in_place(cluster)
+    setting = {"Kubelet": {"maxPods": 50}} if cluster.is_kubernetes else {"Docker": {"max-concurrent-downloads": 7}}
+    cluster.apply(cluster.read() | {"Node": setting})
+    cluster.databases.until_serving()
     cluster.check_whole()
     check(cluster.identities() == before, "the upgrade has replaced a machine")
     return f"no machine replaced; 0 of {len(answers)} requests failed; the machines change in place, and their volumes are guarded"
