@@ -7,6 +7,7 @@ mod link;
 mod log;
 pub mod manager;
 mod mesh;
+mod plan;
 mod steps;
 
 use std::path::PathBuf;
@@ -23,6 +24,8 @@ use link::Link;
 
 /// Marks the first machine of `cluster create`, which has received its boot data and the managers' state over SSH.
 pub const HANDED_OVER: &str = "step-handed-over";
+/// Exists on that machine until it lets the others join, or until `cluster create` gives it up. Both rename the file, so only one succeeds.
+pub const FOUNDING_FILE: &str = "step-founding";
 
 /// How a boot has ended, unless that is an [`Error`].
 pub enum Outcome {
@@ -43,8 +46,13 @@ pub async fn run(state_dir: PathBuf, is_seed: bool) -> Result<Outcome, Error> {
         return Ok(Outcome::Finished);
     }
     if is_seed || directory.has(HANDED_OVER) {
-        let failed = steps::run_all(&read_data(&directory)?, &directory, None).await?;
+        let data = read_data(&directory)?;
+        let failed = steps::run_all(&data, &directory, None).await?;
         if let Some(step) = failed.as_ref().filter(|_| !is_seed) {
+            if data.is_founder && directory.has(FOUNDING_FILE) {
+                // It would replace the waiting machines again and again. The next `cluster create` starts it.
+                let _ = tokio::process::Command::new("systemctl").args(["stop", "infrakit"]).status().await;
+            }
             return directory.write(FAILED, step).map(|()| Outcome::AwaitsRetry);
         }
         let Err(error) = conclude(failed, &directory).await else { return Ok(Outcome::Finished) };

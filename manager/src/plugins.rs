@@ -9,6 +9,7 @@ mod boot_status;
 mod call;
 mod cluster_provider;
 mod creation;
+mod deferred;
 mod inspect;
 mod joining;
 mod listing;

@@ -6,7 +6,7 @@ use crate::access::{BadToken, Seat, Secret, TokenId};
 use crate::ids::InstanceRef;
 use crate::time::{Millis, Timestamp};
 
-pub use types::boot::{ADDRESS_CHECK, PROPERTY, runs_manager, settings_in};
+pub use types::boot::{ADDRESS_CHECK, DEFERRED_STEP, FOUNDING, PROPERTY, runs_manager, settings_in};
 
 /// How many machines in a row are replaced because [`ADDRESS_CHECK`] has failed. After these, the cause is probably not the address.
 pub const MAX_BLOCKED_MACHINES: usize = 2;

@@ -10,6 +10,13 @@ pub const PROPERTY: &str = "BootService";
 /// The name of a boot step that fails only if a download site refuses the machine's address, so that another machine may succeed.
 pub const ADDRESS_CHECK: &str = "check the download sites";
 
+/// The name of an empty boot step that stands for the step by which a machine joins. The machine fetches that step when it gets there.
+pub const DEFERRED_STEP: &str = "wait for the cluster";
+
+/// A variable that exists until the first machine of `cluster create` has finished its boot. Meanwhile the other machines are created
+/// and install their software, but none joins.
+pub const FOUNDING: &str = "infrakit.founding";
+
 /// Every value of [`PROPERTY`] in a flavor's properties. A valid spec has at most one.
 pub fn settings_in(properties: &Opaque) -> Vec<Value> {
     let mut found = Vec::new();

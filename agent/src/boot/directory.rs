@@ -9,6 +9,9 @@ pub(super) use crate::resident::{ADDRESS, MANAGERS};
 /// The fetched boot data, and the script of the current step. Both contain secrets.
 pub(super) const DATA: &str = "data";
 pub(super) const SCRIPT: &str = "step-script";
+/// The same for the manager's step while it runs beside the others, and the step that was fetched later.
+pub(super) const EARLY_SCRIPT: &str = "step-early-script";
+pub(super) const DEFERRED_SCRIPT: &str = "step-deferred-script";
 /// The orchestrator's data, on the first machine of `cluster restore`.
 const SNAPSHOT: &str = "step-snapshot";
 /// The address of this machine's own manager, once manager.sh has installed the manager.
@@ -50,7 +53,7 @@ impl Directory {
     }
 
     pub(super) fn remove_secrets(&self) {
-        let names = [DATA, SCRIPT, SNAPSHOT];
+        let names = [DATA, SCRIPT, EARLY_SCRIPT, DEFERRED_SCRIPT, SNAPSHOT];
         let _ = spi::AtomicFile::remove_unfinished(&self.path, |name| names.contains(&name));
         for name in names {
             let _ = std::fs::remove_file(self.path.join(name));

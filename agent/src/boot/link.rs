@@ -54,6 +54,28 @@ impl<'a> Link<'a> {
         }
     }
 
+    /// Waits until the machine may join. `show` gets each new reason for the wait.
+    pub(super) async fn fetch_step(&self, mut show: impl FnMut(&str)) -> Result<String, Error> {
+        let mut shown = String::new();
+        loop {
+            let why =
+                match self.client.call(async |it| it.boots().fetch_step(self.credential.clone()).await).await
+                {
+                    Ok(step) if !step.script.is_empty() => return Ok(step.script),
+                    Ok(step) => step.waiting,
+                    Err(error) if is_refusal(&error) => return Err(error.into()),
+                    Err(error) => {
+                        sleep(RETRY_INTERVAL).await;
+                        error.to_string()
+                    }
+                };
+            if why != shown {
+                show(&why);
+                shown = why;
+            }
+        }
+    }
+
     /// Reports the current step. The steps continue whatever the reply is, because a recovered cluster has forgotten the token.
     pub(super) async fn keep_reporting(
         &mut self,

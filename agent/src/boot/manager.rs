@@ -78,12 +78,20 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
         ("plugins", &Vec::from_iter(plugins.into_keys()).join(" ")),
         ("other_architectures", &Vec::from_iter(others.map(|it| it.as_str())).join(" ")),
         ("needs_docker", if needs_docker { "1" } else { "" }),
+        ("is_founder", if data.is_founder { "1" } else { "" }),
     ]
     .map(|(name, value)| format!("{name}={}\n", shell_quote(value)));
     named_step(
         "start the manager",
         &format!("{}write_files() {{\n{}}}\n{WRITE_FILE}{SCRIPT}", variables.concat(), files.concat()),
     )
+}
+
+/// The last step of a founder.
+pub(super) fn end_founding() -> String {
+    let script =
+        format!("socket={SOCKET} variable={}\n{}", model::boot::FOUNDING, include_str!("end_founding.sh"));
+    named_step("let the other machines join", &script)
 }
 
 /// The script that gives an installed manager's plugins new values, and waits until they serve again.

@@ -33,7 +33,9 @@ start() {
   unit=$1 began=$(date +%s) problem="did not become ready in five minutes"
   shift
   systemctl reset-failed "$unit" 2>/dev/null || :
-  systemctl start "$unit" || :
+  # `cluster create` holds this lock while it gives the machine up.
+  # shellcheck disable=SC2016
+  flock step-lock sh -c '[ -e step-given-up ] || systemctl start "$0"' "$unit" || :
   while [ $(($(date +%s) - began)) -lt 300 ]; do
     if [ "$(systemctl show -p NRestarts --value "$unit")" != 0 ] || ! systemctl -q is-active "$unit"; then problem=exited; break; fi
     if "$@" >/dev/null 2>&1; then systemctl -q enable "$unit"; return; fi
@@ -76,6 +78,8 @@ if ! cmp -s infrakit /usr/bin/infrakit; then
 fi
 install -d -m 755 /etc/infrakit
 write_files
+# A founder's Docker may still be installing, and then takes this group.
+[ -z "$is_founder" ] || [ -z "$needs_docker" ] || groupadd --system --force docker
 if [ "$needs_docker" ] && getent group docker >/dev/null; then
   printf '[Service]\nSupplementaryGroups=docker\n' >/etc/systemd/system/infrakit-plugins.service.d/docker.conf
 fi

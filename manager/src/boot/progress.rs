@@ -21,18 +21,32 @@ pub(crate) struct Progress {
 }
 
 #[derive(Default)]
-pub(crate) struct Reports(Mutex<BTreeMap<TokenId, Arc<Progress>>>);
+pub(crate) struct Reports {
+    latest: Mutex<BTreeMap<TokenId, Arc<Progress>>>,
+    /// For the machines that have got a deferred step.
+    redactors: Mutex<BTreeMap<TokenId, Arc<Redactor>>>,
+}
 
 impl Reports {
     pub(crate) fn get(&self, token: &TokenId) -> Option<Arc<Progress>> {
-        self.0.lock().get(token).cloned()
+        self.latest.lock().get(token).cloned()
+    }
+
+    pub(crate) fn redactor(&self, token: &TokenId) -> Option<Arc<Redactor>> {
+        let extended = self.redactors.lock().get(token).cloned();
+        extended.or_else(|| self.get(token)?.redactor.clone())
+    }
+
+    pub(crate) fn set_redactor(&self, token: TokenId, redactor: Arc<Redactor>) {
+        self.redactors.lock().insert(token, redactor);
     }
 
     /// The first report of a machine also removes those of machines that no longer boot.
     pub(crate) fn insert(&self, token: TokenId, progress: Progress, boots: &Boots) {
-        let mut reports = self.0.lock();
+        let mut reports = self.latest.lock();
         if reports.insert(token, Arc::new(progress)).is_none() {
             reports.retain(|token, _| boots.get(token).is_some());
+            self.redactors.lock().retain(|token, _| boots.get(token).is_some());
         }
     }
 }

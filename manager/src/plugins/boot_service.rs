@@ -11,6 +11,7 @@ use spi::{Class, Error, InstanceSpec};
 
 use super::Plugins;
 use super::agent_steps::has_agent;
+use super::deferred::deferred_position;
 use super::joining::{seat_of, store_token, token_lifetime};
 use crate::agents::subject::AgentSubject;
 use crate::boot::{host_key, programs, stub};
@@ -55,6 +56,9 @@ impl Plugins {
         }
         let settings = BootService::of(&self.properties(&template.flavor)?)?.unwrap_or_default();
         let (token, mut data) = replace_by_stub(&state, template, settings, spec)?;
+        if deferred_position(&data.script).is_some() {
+            data.deferred_tags = work.tags.clone();
+        }
         if model::boot::runs_manager(&template.flavor.properties) {
             data.join_token = self.token_for(work, &state).await?.expose();
         }

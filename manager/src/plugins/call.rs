@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 use model::intent::Reason;
 use model::joining::Joining;
 use model::text::{Form, Origin};
-use model::{Allocation, Description, InstanceId, Outcome, Part, Slot, tags};
+use model::{Allocation, Description, GroupSpec, InstanceId, Outcome, Part, Slot, tags};
 use opentelemetry::Context;
+use spi::boot::DEFER_TAG;
 use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Shortage, interface};
 
 use super::{MAX_PREPARED_BYTES, PluginSession, Plugins, no_flavor};
+use crate::lease::Lease;
 use crate::observability::telemetry;
 use crate::world::Work;
 
@@ -97,33 +99,51 @@ impl Plugins {
         &self,
         work: &Work,
         slot: &Slot,
-        base: InstanceSpec,
+        mut base: InstanceSpec,
         stand_ins: &Joining,
         attempt: &Context,
     ) -> Result<InstanceSpec, spi::Error> {
         let template = &work.known.template;
-        let flavor = self.plugin(&template.flavor.plugin, interface::FLAVOR).await?;
-        let index = Index { group: work.group.clone(), sequence: work.spec.allocation.count() as u32 };
-        let needs_own_id_only =
-            flavor.hello.serves(interface::OWN_LOGICAL_ID, template.flavor.plugin.subtype());
+        if self.state().is_founding() && model::boot::settings_in(&template.flavor.properties).pop().is_some()
+        {
+            base.tags.insert(DEFER_TAG.to_owned(), "true".to_owned());
+        }
+        let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
+        let prepared = self.call_prepare(&work.spec, &template.flavor, slot, &base, stand_ins, &work.lease);
+        let mut prepared = span.ended(prepared.await);
+        let is_unprepared = prepared.as_ref().is_err_and(|it| it.class != Class::InvalidSpec);
+        work.notes.is_unprepared.store(is_unprepared, Ordering::Relaxed);
+        if let Ok(spec) = &mut prepared {
+            spec.tags.remove(DEFER_TAG);
+        }
+        prepared
+    }
+
+    pub(super) async fn call_prepare(
+        &self,
+        group: &GroupSpec,
+        part: &Part,
+        slot: &Slot,
+        base: &InstanceSpec,
+        stand_ins: &Joining,
+        lease: &Lease,
+    ) -> Result<InstanceSpec, spi::Error> {
+        let flavor = self.plugin(&part.plugin, interface::FLAVOR).await?;
+        let index = Index { group: group.id.clone(), sequence: group.allocation.count() as u32 };
+        let needs_own_id_only = flavor.hello.serves(interface::OWN_LOGICAL_ID, part.plugin.subtype());
         let own_id = slot
             .logical_id()
             .filter(|_| needs_own_id_only)
             .map(|id| Allocation::LogicalIds(vec![id.clone()]));
-        let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
+        let allocation = own_id.as_ref().unwrap_or(&group.allocation);
         let _turn = flavor.pace.turn().await;
-        let for_flavor =
-            self.resolve(&template.flavor.properties, Origin::Author, Form::Encoded, Some(stand_ins))?;
-        let (client, for_flavor, base, index) = (&flavor.client, &for_flavor, &base, &index);
+        let for_flavor = self.resolve(&part.properties, Origin::Author, Form::Encoded, Some(stand_ins))?;
+        let (client, for_flavor, index) = (&flavor.client, &for_flavor, &index);
         let call = |context| async move {
-            let flavor = client.clone().with_context(context).flavors(template.flavor.plugin.subtype());
+            let flavor = client.clone().with_context(context).flavors(part.plugin.subtype());
             flavor.prepare(for_flavor, base.clone(), allocation, index).await
         };
-        let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
-        let prepared = span.ended(self.storing(&template.flavor, &work.group, &work.lease, call).await);
-        let is_unprepared = prepared.as_ref().is_err_and(|it| it.class != Class::InvalidSpec);
-        work.notes.is_unprepared.store(is_unprepared, Ordering::Relaxed);
-        prepared
+        self.storing(part, &group.id, lease, call).await
     }
 
     /// Refuses the work while a plugin has another major version than the spec requires.

@@ -1,23 +1,29 @@
 //! The calls of booting machines.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::proto::boots_server::Boots;
 use api::{Code, Error, JoinToken, proto as pb};
-use model::access::{BadToken, TokenId};
+use model::access::{BadToken, Secret, TokenId};
 use model::boot::{Boot, BootChange, BootEnd};
 use model::{Actor, Change, RequestId};
+use raft::Role;
+use tokio::time::timeout;
 use tonic::{Request, Response};
 
 use super::{Answered, Service};
 use crate::boot::progress::{Progress, last_lines};
 use crate::boot::redaction::redactor_for;
+use crate::lease::Lease;
 
 /// How much output the leader keeps for each machine, and how much of a failure's output is replicated.
 const MAX_OUTPUT_BYTES: usize = 32 << 10;
 const MAX_FAILURE_BYTES: usize = 4 << 10;
 const MAX_STEP_BYTES: usize = 200;
+/// How long one request for a deferred step waits.
+const STEP_WAIT: Duration = Duration::from_secs(10);
+const STEP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An authenticated machine.
 struct Machine {
@@ -36,12 +42,43 @@ impl Boots for Service {
         Ok(Response::new(pb::BootData { document: String::from_utf8_lossy(data.expose()).into_owned() }))
     }
 
+    async fn fetch_step(&self, request: Request<pb::BootCredential>) -> Answered<pb::DeferredStep> {
+        let machine = self.authenticate_machine(request.get_ref()).await?;
+        let stored = machine.boot.data.as_ref().filter(|_| self.clock.now() < machine.boot.expires);
+        let stored = stored.ok_or_else(|| forbidden(BadToken::Expired))?;
+        let data = serde_json::from_slice(stored.expose())
+            .map_err(|_| Error::new(Code::Internal, "the stored boot data is damaged"))?;
+        self.read().await?;
+        let Role::Leader { term } = *self.role.borrow() else {
+            return Err(Error::new(Code::Unavailable, "this manager no longer leads").into());
+        };
+        let lease = Lease::new(self.replica.clone(), term);
+        let began = Instant::now();
+        let mut states = self.replica.watch_state();
+        let _ =
+            timeout(STEP_WAIT, async { states.wait_for(|it| !it.state.is_founding()).await.is_ok() }).await;
+        loop {
+            let prepared =
+                timeout(STEP_WAIT, self.world.deferred_step(&machine.boot.seat, &data, &lease)).await;
+            match prepared.unwrap_or_else(|_| Err("the flavor does not answer".to_owned())) {
+                Ok(script) => {
+                    self.redact_also(&machine.token, stored, &script);
+                    return Ok(Response::new(pb::DeferredStep { script, waiting: String::new() }));
+                }
+                Err(waiting) if began.elapsed() >= STEP_WAIT => {
+                    return Ok(Response::new(pb::DeferredStep { script: String::new(), waiting }));
+                }
+                Err(_) => tokio::time::sleep(STEP_RETRY_INTERVAL).await,
+            }
+        }
+    }
+
     async fn report(&self, request: Request<pb::BootReport>) -> Answered<pb::BootReportReply> {
         let report = request.into_inner();
         let machine = self.authenticate_machine(&report.credential.unwrap_or_default()).await?;
         let lines = report.skipped_lines.saturating_add(report.output.lines().count() as u64);
         let state = self.replica.published().state;
-        let redactor = self.world.boot_reports.get(&machine.token).and_then(|it| it.redactor.clone());
+        let redactor = self.world.boot_reports.redactor(&machine.token);
         let redactor =
             redactor.or_else(|| machine.boot.data.as_ref().map(|it| Arc::new(redactor_for(&state, it))));
         let (step, output) = match &redactor {
@@ -102,6 +139,13 @@ impl Service {
         let caller = api::token_id(credential.caller.as_bytes());
         boot.admits(&caller, self.clock.now()).map_err(forbidden)?;
         Ok(Machine { token, caller, boot })
+    }
+
+    /// Extends the redaction of the machine's output to the secrets of a deferred step.
+    fn redact_also(&self, token: &TokenId, data: &Secret, script: &str) {
+        let state = self.replica.published().state;
+        let redactor = redactor_for(&state, &Secret::new([data.expose(), script.as_bytes()].concat()));
+        self.world.boot_reports.set_redactor(token.clone(), Arc::new(redactor));
     }
 
     /// Only a machine's first call and its end are written to the log.

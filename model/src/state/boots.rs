@@ -2,10 +2,11 @@
 
 use super::State;
 use super::group::GroupState;
+use super::records::Variable;
 use super::slot::{Occupied, Verdict};
 use crate::access::{BadToken, Seat, TokenId};
-use crate::boot::{Boot, BootChange, BootEnd};
-use crate::ids::{GroupId, InstanceRef};
+use crate::boot::{Boot, BootChange, BootEnd, FOUNDING};
+use crate::ids::{GroupId, InstanceRef, LogIndex};
 use crate::time::Millis;
 
 /// How long an unfinished boot is remembered after its instance has left the group.
@@ -16,6 +17,21 @@ impl State {
     /// `group` may be ahead of this state: the leader checks a new member's health before the log has its creation.
     pub fn boot_of(&self, group: &GroupState, member: &InstanceRef) -> Option<(&TokenId, &Boot)> {
         self.boots.of_seat(&seat_of(group, member)?)
+    }
+
+    /// See [`FOUNDING`].
+    pub fn is_founding(&self) -> bool {
+        self.variables.contains_key(FOUNDING)
+    }
+
+    /// For the state that the first machine gets, which no log leads to.
+    pub fn set_founding(&mut self, is_founding: bool) {
+        match is_founding {
+            true => self
+                .variables
+                .insert(FOUNDING.to_owned(), Variable { value: "true".into(), index: LogIndex(1) }),
+            false => self.variables.remove(FOUNDING),
+        };
     }
 
     pub(super) fn change_boot(&mut self, token: &TokenId, change: &BootChange) -> Result<(), BadToken> {
@@ -50,7 +66,7 @@ impl State {
     }
 
     /// A terminating member counts too, because it stays if its destruction is refused.
-    fn member_on(&self, seat: &Seat) -> Option<&Occupied> {
+    pub fn member_on(&self, seat: &Seat) -> Option<&Occupied> {
         self.groups
             .get(&seat.group)?
             .roster

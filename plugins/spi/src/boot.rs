@@ -13,6 +13,11 @@ use crate::ssh_keys::{AuthorizedKey, KeyError};
 use crate::steps::{Content, Step};
 pub use live::{RUNTIME_PACKAGES, without_live_settings};
 
+/// A tag of a spec for a machine that cannot join yet. No provider stores it. A flavor may then put an empty step with the name
+/// [`DEFERRED_STEP`](types::boot::DEFERRED_STEP) in place of the step that joins. When the machine gets there, the managers repeat
+/// `Flavor.Prepare` without the tag until it succeeds, and the machine runs the step at the same position of that script.
+pub const DEFER_TAG: &str = "infrakit.defer-join";
+
 /// The user that `BootService.AuthorizedKeys` creates.
 pub const ADMIN_USER: &str = "infrakit-admin";
 
@@ -189,6 +194,12 @@ pub struct BootData {
     /// Whether the machine joins its cluster's WireGuard mesh.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_mesh: bool,
+    /// The tags with which the machine was prepared, if its script has a [deferred step](DEFER_TAG).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub deferred_tags: BTreeMap<String, String>,
+    /// The machine is the first of a new cluster, and starts its manager as early as it can.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_founder: bool,
     /// The steps of the property and of the flavor.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,

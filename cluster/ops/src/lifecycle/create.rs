@@ -73,7 +73,7 @@ pub async fn run(mut file: ClusterFile, options: &Options) -> Result<String, Fai
                 && !handover::revoke(&file, &seed.instance).await? =>
         {
             console::note(
-                "continuing the earlier attempt instead of removing it, because its first machine has started a manager",
+                "continuing the earlier attempt instead of removing it, because its first machine has finished its boot",
             );
         }
         (Start::Again, _) => record.enter(&file.name, StoredPhase::Discarding)?,

@@ -1,10 +1,10 @@
-//! Moves the state of the stopped temporary manager to the seed, over SSH. The seed restores it like a backup in its last boot step.
+//! Moves the state of the stopped temporary manager to the seed, over SSH. The seed restores it like a backup when it starts its manager.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use agent::boot::{HANDED_OVER, STATE_DIR};
+use agent::boot::{FOUNDING_FILE, HANDED_OVER, STATE_DIR};
 use api::JoinToken;
 use blueprint::MANAGER_PORT;
 use data_encoding::{BASE64, HEXLOWER};
@@ -31,7 +31,7 @@ use crate::provider::account::{Account, Asset, POLL_INTERVAL};
 use crate::spec::file::ClusterFile;
 
 const FUNCTIONS: &str = include_str!("handover.sh");
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// sshd blocks an address whose logins fail more often than this.
 const DENIAL_INTERVAL: Duration = Duration::from_secs(5);
 const SSH_START_TIME: Duration = Duration::from_secs(45);
@@ -78,6 +78,7 @@ pub(crate) struct Seed {
     probe: Probe,
     /// The key with which it has answered, until [`Seed::verify_host_key`] has stored that key.
     unverified_key: Option<Fingerprint>,
+    is_restore: bool,
     /// The old control-plane machines that a restore has kept.
     pub(crate) retired: Vec<InstanceId>,
     /// The workers that survive a restore, and may hold volumes that are newer than its backup.
@@ -92,7 +93,7 @@ fn write_commands<const N: usize>(files: [(&str, Vec<u8>); N]) -> String {
     files.map(|(name, bytes)| format!("echo {} | base64 -d >{name}\n", BASE64.encode(&bytes))).concat()
 }
 
-/// Whether it is certain that no manager has run on the seed, and that none will.
+/// Whether it is certain that no manager of the cluster runs, and that none will.
 pub(crate) async fn revoke(file: &ClusterFile, seed: &Description) -> Result<bool, Failure> {
     Ok(call(&file.logins().remote(seed, None)?, "revoke").await?.ends_with("revoked"))
 }
@@ -126,7 +127,7 @@ impl Seed {
                 Ok(None) => "the provider does not list the machine yet".to_owned(),
                 Ok(Some(it)) => {
                     match Self::ready(file, it.instance, has_unknown_key.then_some(&mut key)).await {
-                        Ok(seed) => return Ok(seed),
+                        Ok(seed) => return Ok(Self { is_restore: record.restores.is_some(), ..seed }),
                         Err(why) => why,
                     }
                 }
@@ -170,6 +171,7 @@ impl Seed {
             remote,
             probe,
             unverified_key: logins.unverified_key,
+            is_restore: false,
             retired: Vec::new(),
             newer_holders: Vec::new(),
         };
@@ -225,6 +227,8 @@ impl Seed {
         let mut backup = Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup();
         let is_retired = |it: &InstanceRef| self.retired.contains(&it.id);
         backup.state.end_rebuild(&GroupId::new(self.file.control_plane()), &is_retired);
+        // A restore starts its manager last, because that manager would take the surviving workers for broken.
+        backup.state.set_founding(!self.is_restore && backup.state.level >= 5);
         for worker in &self.newer_holders {
             let instance = InstanceRef::new(&worker.plugin, &worker.instance.id);
             backup.state.presume_newer_volumes(&GroupId::new(worker.tag(model::tags::GROUP)), &instance);
@@ -312,7 +316,8 @@ impl Seed {
 
     /// The commands that write what the seed would otherwise fetch from a manager.
     async fn files(&self) -> Result<String, Failure> {
-        let (_, mut data) = self.authenticate().await?;
+        let (backup, mut data) = self.authenticate().await?;
+        data.is_founder = backup.state.is_founding();
         data.join_token = "restore".to_owned();
         let host = self.address();
         let manager = host
@@ -326,7 +331,8 @@ impl Seed {
             ("data", json!(data).to_string().into_bytes()),
             (HANDED_OVER, Vec::new()),
         ];
-        Ok(write_commands(files))
+        let founding = data.is_founder.then(|| write_commands([(FOUNDING_FILE, Vec::new())]));
+        Ok(write_commands(files) + &founding.unwrap_or_default())
     }
 
     /// Whether the seed's boot has failed because a download site blocks its address. If so, no manager will ever run on it.

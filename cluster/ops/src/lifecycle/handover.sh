@@ -32,6 +32,7 @@ start() {
 resume() {
     # A retry does not count as a reboot.
     [ ! -e failed ] || grep -Lx 'done' step-[0-9]*-state | xargs rm -f failed
+    [ ! -e step-founding ] || [ ! -e step-own-manager ] || systemctl --no-block start infrakit
     systemctl start infrakit-boot
 }
 
@@ -43,10 +44,13 @@ commit() {
     sync .
 }
 
-# The manager's step claims the state by renaming it, so only one of the two succeeds.
+# The manager's step claims the state by renaming it, so only one of the two succeeds. Until the seed lets other machines join, its
+# manager is the only one, and can be stopped for good.
 revoke() {
     touch step-revoked
     rm -f step-state
+    mv step-founding step-given-up 2>/dev/null || :
     sync .
-    [ -e step-claimed-state ] || echo revoked
+    if [ -e step-given-up ] && [ -e step-own-manager ]; then systemctl -q disable --now infrakit infrakit-plugins; fi
+    [ -e step-claimed-state ] && [ ! -e step-given-up ] || echo revoked
 }

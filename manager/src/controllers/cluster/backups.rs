@@ -56,8 +56,8 @@ impl BackupSchedule {
             self.error = None;
             return BackupStatus::Current(last.name.clone());
         }
-        // The temporary manager of a creation runs on no member, and has nothing to back up.
-        let is_hosted = state.managers.values().any(|it| it.instance.is_some());
+        // The temporary manager of a creation runs on no member, and has nothing to back up. Nor has a founder that still boots.
+        let is_hosted = state.managers.values().any(|it| it.instance.is_some()) && !state.is_founding();
         if is_hosted && self.running.is_none() && now >= self.not_before {
             self.running = Some(context.spawn(|world, lease| async move {
                 lease.held().await;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kit::boot::{APT_INSTALL, KERNEL_LIMITS, WRITE_FILE, named_step};
 use serde_json::Value;
 use template::shell_quote;
-use types::boot::ADDRESS_CHECK;
+use types::boot::{ADDRESS_CHECK, DEFERRED_STEP};
 use types::versions::VERSIONS;
 
 use crate::properties::{Network, Properties};
@@ -98,8 +98,8 @@ pub(crate) fn probe(properties: &Properties) -> String {
 }
 
 impl Installation<'_> {
-    /// All steps of a machine. The last is `script`, which runs kubeadm.
-    pub(crate) fn steps(&self, last: Step, script: &str) -> Vec<String> {
+    /// All steps of a machine. The last is `script`, which runs kubeadm, or is deferred.
+    pub(crate) fn steps(&self, last: Step, script: Option<&str>) -> Vec<String> {
         let Self { properties, network, .. } = self;
         let (install, version) = (&properties.fields.install, properties.version.to_string());
         let mut programs = Vec::from_iter(network.endpoint.is_none().then_some("haproxy"));
@@ -148,13 +148,16 @@ impl Installation<'_> {
                 ],
                 &[COMMON, WRITE_FILE, &mirrors, CONTAINERD],
             ),
+        ]);
+        steps.push(match script {
             // The script has its own retries. `||` directly after it would turn off its `set -e`.
-            step(
+            Some(script) => step(
                 if last == Step::Init { "kubeadm init" } else { "kubeadm join" },
                 &[("direct", &direct)],
                 &[WITHOUT_PROXY, "(\n", script, ")\n[ $? = 0 ] || exit 78\n"],
             ),
-        ]);
+            None => named_step(DEFERRED_STEP, ""),
+        });
         steps
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use k8s_openapi::jiff::Timestamp;
+use spi::boot::DEFER_TAG;
 use spi::{Attachment, Error, InstanceSpec};
 use types::{Allocation, tags};
 
@@ -70,8 +71,16 @@ impl Cluster<'_> {
                 check_successor_helps(&nodes, &node).map_err(not_yet)?;
             }
         }
+        let is_deferred = spec.tags.contains_key(DEFER_TAG) && self.properties.fields.boot_service.is_some();
+        // Until the cluster is established, only the listing has the address of its first machine.
+        let founder = Vec::from_iter(self.known_addresses().into_iter().take(1));
+        let servers = if is_deferred && self.addresses().is_empty() { &founder } else { self.addresses() };
+        if is_deferred && servers.is_empty() {
+            return Err(not_yet("waiting for the address of the first machine"));
+        }
         let step = match (self.role, address) {
-            (Role::Worker, _) if is_dry_run => Step::JoinWorker,
+            (Role::ControlPlane, _) if is_deferred => Step::JoinControlPlane,
+            (Role::Worker, _) if is_dry_run || is_deferred => Step::JoinWorker,
             (Role::Worker, _) => self.admit_worker().await?,
             (Role::ControlPlane, None) if allocation.logical_ids().is_some() => {
                 return Err(Error::invalid(
@@ -103,10 +112,10 @@ impl Cluster<'_> {
         let hardened = self.hardening().map(|it| hardened_settings::apply(&self.properties, self.role, it));
         labels.extend(hardened.is_some().then(|| (HARDENED_LABEL, "true".to_owned())));
         let properties = hardened.as_ref().unwrap_or(&self.properties);
-        let script =
-            self.script(step, &Registration { role: self.role, properties, node: &node, address, labels })?;
+        let registration = Registration { role: self.role, properties, node: &node, address, labels };
+        let script = (!is_deferred).then(|| self.script(step, &registration)).transpose()?;
         let init = kit::boot::join(&[
-            ("the Kubernetes flavor", &kit::boot::supervise(&self.steps(step, &node, script))),
+            ("the Kubernetes flavor", &kit::boot::supervise(&self.steps(step, &node, servers, script))),
             ("Init", &spec.init),
         ]);
         spec.init = init.map_err(|why| Error::invalid(format!("kubernetes: {why}")))?;
@@ -131,23 +140,18 @@ impl Cluster<'_> {
         Ok(spec)
     }
 
-    fn steps(&self, last: Step, node: &str, script: String) -> Vec<String> {
+    /// Without a script, the last step is deferred.
+    fn steps(&self, last: Step, node: &str, servers: &[IpAddr], script: Option<String>) -> Vec<String> {
         let properties = &self.properties;
         if properties.fields.boot_service.is_none() {
-            return vec![script];
+            return Vec::from_iter(script);
         }
         let image_repository = match self.role {
             Role::ControlPlane => properties.image_repository(),
             Role::Worker => self.topology.control_plane().and_then(|it| it.image_repository.as_deref()),
         };
-        Installation {
-            properties,
-            node,
-            network: self.network(),
-            control_plane: self.addresses(),
-            image_repository,
-        }
-        .steps(last, &script)
+        Installation { properties, node, network: self.network(), control_plane: servers, image_repository }
+            .steps(last, script.as_deref())
     }
 
     fn generate_missing_keys(&self) -> Result<(), Error> {

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit::boot;
+use spi::boot::DEFER_TAG;
 use spi::steps::Step;
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Review, Source, Verdict};
+use types::boot::DEFERRED_STEP;
 use types::tags;
 use types::{Allocation, Description, Health, LogicalId, Opaque};
 
@@ -170,14 +172,17 @@ impl Nodes {
         self.role == Role::Worker && properties.written.boot_service.is_some()
     }
 
-    /// The boot steps around the built-in script.
-    fn boot_steps(&self, properties: &Properties, script: String) -> Vec<String> {
+    /// The boot steps around the built-in script. Without it, the step that joins is deferred.
+    fn boot_steps(&self, properties: &Properties, script: Option<String>) -> Vec<String> {
         if properties.written.boot_service.is_none() {
-            return vec![script];
+            return Vec::from_iter(script);
         }
         let mut steps = vec![properties.written.installation.clone().unwrap_or_default().step()];
         steps.extend(self.reconnects(properties).then(reconnect::step));
-        steps.push(boot::named_step("join the Swarm", &script));
+        steps.push(match script {
+            Some(script) => boot::named_step("join the Swarm", &script),
+            None => boot::named_step(DEFERRED_STEP, ""),
+        });
         steps
     }
 }
@@ -246,7 +251,10 @@ impl Flavors for Nodes {
 
         let _held = known.tokens.lock().await;
         let is_first = has_first_slot(&spec.tags) || !spec.tags.contains_key(tags::SLOT);
+        let is_deferred =
+            spec.tags.contains_key(DEFER_TAG) && read.written.boot_service.is_some() && read.script.is_none();
         let joined = match self.is_initializing(&read) {
+            _ if is_deferred => None,
             true if self.role == Role::Manager && is_first => None,
             true => return Err(not_yet(NOT_INITIALIZED)),
             false => self.to_join(&*known.engine, &read, &logical_id, allocation).await?,
@@ -277,7 +285,10 @@ impl Flavors for Nodes {
         let script = match read.script {
             Some(_) => script::followed_by(&script, &spec.init),
             None => boot::join(&[
-                ("the Swarm flavor", &boot::supervise(&self.boot_steps(&read, script))),
+                (
+                    "the Swarm flavor",
+                    &boot::supervise(&self.boot_steps(&read, Some(script).filter(|_| !is_deferred))),
+                ),
                 ("Init", &spec.init),
             ])
             .map_err(|why| why.to_string()),

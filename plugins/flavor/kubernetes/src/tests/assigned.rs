@@ -226,6 +226,23 @@ fn no_voter_leaves_while_the_size_of_its_group_is_unknown() {
     assert!(members_needed(&[], "old-0").is_err());
 }
 
+#[tokio::test]
+async fn a_machine_with_a_deferred_join_installs_for_the_founder_and_gets_no_key() {
+    let mut managers = Managers::new();
+    let mut first = unlisted(0);
+    first.tags = prepare(&mut managers, pending(0, "a"), Some(vec![])).await.unwrap().tags;
+    let mut new = pending(1, "b");
+    new.tags.insert(spi::boot::DEFER_TAG.into(), "true".into());
+    assert!(prepare(&mut managers, new.clone(), Some(vec![first.clone()])).await.is_err());
+    first.addresses = vec![address(0).to_string()];
+    let secrets = managers.secrets.clone();
+    let init = prepare(&mut managers, new, Some(vec![first])).await.unwrap().init;
+    let last = kit::boot::steps_of(&init).unwrap().pop().and_then(kit::boot::step_name);
+    assert_eq!(last, Some(types::boot::DEFERRED_STEP));
+    assert!(init.contains(&address(0).to_string()) && !init.contains("PRIVATE KEY"));
+    assert!(managers.secrets == secrets, "the founder keeps its turn");
+}
+
 /// A machine that was allowed to initialize the cluster, with these addresses.
 async fn founder(addresses: &[usize]) -> PeerMember {
     let mut member = unlisted(0);

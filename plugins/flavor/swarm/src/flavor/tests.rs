@@ -72,6 +72,21 @@ async fn the_first_manager_makes_the_swarm_and_everybody_else_waits_for_it() {
 }
 
 #[tokio::test]
+async fn a_deferred_join_needs_no_engine_and_keeps_the_link() {
+    let (fake, properties) = (Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)])), r#"{"BootService":{}}"#);
+    let workers = flavor(Role::Worker, &fake);
+    let mut spec = InstanceSpec { init: String::new(), ..base(None, "0") };
+    let complete = prepare(&workers, properties, spec.clone()).await.expect("the Swarm exists");
+    fake.is_away(true);
+    spec.tags.insert(DEFER_TAG.to_owned(), "true".to_owned());
+    let deferred = prepare(&workers, properties, spec).await.expect("no Swarm is needed");
+    let [early, late] = [&deferred, &complete].map(|it| boot::steps_of(&it.init).expect("steps"));
+    assert_eq!(early.last().copied().and_then(boot::step_name), Some(DEFERRED_STEP));
+    assert_eq!(early[..early.len() - 1], late[..late.len() - 1]);
+    assert_eq!(deferred.tags[link::KEY], complete.tags[link::KEY]);
+}
+
+#[tokio::test]
 async fn the_engine_of_the_first_manager_need_not_run_before_its_machine() {
     let address = Address::Tcp("10.0.0.1:2375".into(), None);
     let engines = Engines::new(Config { engine: address, ..Config::default() });
