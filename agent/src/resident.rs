@@ -50,7 +50,7 @@ pub async fn undo(state_dir: &Path) -> Result<(), Error> {
 /// Applies the steps of the cluster's network once, so that a booting machine can reach the other nodes.
 pub async fn connect(state_dir: &Path, credential: &str) -> Result<(), Error> {
     let known = Enrollment::with_credential(state_dir, credential)?;
-    let (mut link, deadline) = (Link::default(), Instant::now() + CONNECT_TIMEOUT);
+    let (mut link, mut deadline) = (Link::default(), Instant::now() + CONNECT_TIMEOUT);
     loop {
         // The managers refuse the credential until the provider has reported the machine.
         match link.sync(&known, pb::AgentReport::default()).await {
@@ -58,7 +58,13 @@ pub async fn connect(state_dir: &Path, credential: &str) -> Result<(), Error> {
             Ok(assignment) => {
                 return Machine::open_network(state_dir)?.apply(&parse_steps(&assignment.network)?).await;
             }
-            Err(error) => link.pause_after(&error).await,
+            Err(error) => {
+                // The first machine stops its manager after a failed step, until `cluster create` runs again.
+                if matches!(&error, Error::Managers(it) if it.code == api::Code::Unavailable) {
+                    deadline = Instant::now() + CONNECT_TIMEOUT;
+                }
+                link.pause_after(&error).await;
+            }
         }
         if Instant::now() > deadline {
             return Err(Error::NoNetwork);

@@ -45,6 +45,7 @@ pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Fa
         ));
     }
     let session = Session::open(&file, &account.control_plane_in(&assets)).await?;
+    check_is_founded(&file, &session).await?;
     if updates_firewall && let Ok((applied, _)) = stored(&session.client, &file.name).await {
         warn_of_lost_sources(&file.cluster, &applied.cluster);
     }
@@ -53,6 +54,21 @@ pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Fa
     }
     let commands = session.save_all(&file, &mut record).await?;
     Ok(format!("logged in to cluster `{}`; try:\n{commands}", file.name))
+}
+
+/// A login ends the record of a creation, which could then neither retry the first machine's boot nor start again.
+async fn check_is_founded(file: &ClusterFile, session: &Session) -> Result<(), Failure> {
+    let request = api::proto::GetVariableRequest { key: model::boot::FOUNDING.to_owned() };
+    match session.client.call(async |it| it.variables().get(request.clone()).await).await {
+        Ok(_) => Err(Failure::new(format!(
+            "the first machine of cluster `{}` has not finished its boot",
+            file.name
+        ))
+        .remedy(format!("continue with `infrakit cluster create {}`", file.argument()))
+        .exit(exit::CONFLICT)),
+        Err(error) if error.code == api::Code::NotFound => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Takes only `Access.From` from the file, because only `apply` checks a changed list of hosts.

@@ -296,6 +296,9 @@ impl<W: World> Reconciler<W> {
         self.observed.views.retain(|plugin, _| needed.contains(plugin));
         self.observed.troubles.retain(|plugin, _| needed.contains(plugin));
         self.observed.bounds = published.state.bounds(published.index, &self.id);
+        if published.state.is_founding() {
+            self.observed.founding_at = now;
+        }
         if self.validated.0 != group.revision {
             // Whoever declared it has asked the plugins, unless it waits for them.
             let waits = group.awaits_validation();

@@ -107,6 +107,8 @@ pub struct Observed {
     pub hold: Option<(Revision, String)>,
     /// When the flavor last asked for a hold. The `ProgressDeadline` counts from then.
     pub held_at: Timestamp,
+    /// When the cluster was last seen [founding](crate::boot::FOUNDING). No machine can finish its boot until that has ended.
+    pub founding_at: Timestamp,
     /// New members that their flavor calls healthy, and that become ready once their load balancers serve them.
     pub awaiting_balancer: BTreeSet<InstanceRef>,
     /// Ready members that a load balancer reports as not serving.
@@ -131,6 +133,11 @@ pub struct Observed {
 }
 
 impl Observed {
+    /// No deadline of a boot or a rollout counts the time before this.
+    pub fn deadlines_since(&self) -> Timestamp {
+        self.leading_since.max(self.founding_at)
+    }
+
     /// An instance as its plugin lists it, if it does.
     pub fn seen(&self, instance: &InstanceRef) -> Option<&Seen> {
         self.views.get(&instance.plugin)?.seen.get(&instance.id)

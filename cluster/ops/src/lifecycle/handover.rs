@@ -214,9 +214,9 @@ impl Seed {
         }
     }
 
-    /// Whether the seed has not got the state, and never can.
+    /// Whether the seed can never get the state, or has kept the other machines waiting for too long.
     pub(crate) async fn is_unusable(&self) -> Result<bool, Failure> {
-        if self.probe.has("step-revoked") {
+        if self.probe.has("step-revoked") || self.probe.has("late") {
             return revoke(&self.file, &self.machine).await;
         }
         Ok(!self.probe.has("infrakit")

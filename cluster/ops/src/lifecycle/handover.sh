@@ -13,6 +13,8 @@ probe() {
     echo "architecture $(uname -m)"
     echo "addresses $(hostname -I)"
     for it in uploaded infrakit finished failed step-revoked step-awaits-fencing; do [ ! -e $it ] || echo "$it yes"; done
+    # The tokens of the machines that wait for this one are valid for 75 minutes.
+    [ ! -e step-own-manager ] || [ -z "$(find step-founding -mmin +45 2>/dev/null)" ] || echo "late yes"
     echo "step $(sed -n 's/^infrakit: step //p' log 2>/dev/null | tail -n 1)"
     echo "unit $(systemctl is-active infrakit-boot)"
     [ ! -e log ] || tail -n 12 log | sed 's/^/log /'

@@ -81,7 +81,7 @@ impl Planner<'_> {
         if member.health != Verdict::Booting {
             return false;
         }
-        let due = member.since.max(self.observed.leading_since) + deadline;
+        let due = member.since.max(self.observed.deadlines_since()) + deadline;
         if self.now < due {
             self.wake(due);
             return false;

@@ -94,9 +94,9 @@ impl<'a> Planner<'a> {
             }
         };
         if evidence::age(self.observed, from, self.now) < timeout {
-            return self.wake(from.max(self.observed.leading_since) + timeout);
+            return self.wake(from.max(self.observed.deadlines_since()) + timeout);
         }
-        let due = from.max(self.observed.leading_since) + timeout;
+        let due = from.max(self.observed.deadlines_since()) + timeout;
         if member.health == Verdict::Booting && self.awaits_boot_evidence(member, due) {
             return;
         }
@@ -125,8 +125,12 @@ impl<'a> Planner<'a> {
         };
         // Only time within the update windows counts. A rollback ignores the windows.
         let windows = if rolls_back { Windows::default() } else { self.group.windows() };
-        let since =
-            self.group.rollout.progressed.max(self.observed.leading_since).max(self.observed.outage_ended_at);
+        let since = self
+            .group
+            .rollout
+            .progressed
+            .max(self.observed.deadlines_since())
+            .max(self.observed.outage_ended_at);
         let elapsed = windows.open_between(since.max(self.observed.held_at), self.now);
         let failures = self.failures_with_creations().filter(|_| !rolls_back);
         // `stop_for_failures` adds the messages when all waits are known.

@@ -149,6 +149,7 @@ impl<'a> Planner<'a> {
         if mark.is_left_alone() || !has_remedy || !self.may_heal(member) && !outlived {
             return None;
         }
+        let boots_since = member.since.max(self.observed.deadlines_since());
         let from = match member.health {
             Verdict::Ready => return None,
             Verdict::Booting if self.is_unlisted(member) => return None,
@@ -156,13 +157,11 @@ impl<'a> Planner<'a> {
                 return Some(self.group.rollout.since);
             }
             Verdict::Booting if weakens_quorum => {
-                return Some(
-                    member.since.max(self.observed.leading_since) + self.group.spec.updating.healthy_within(),
-                );
+                return Some(boots_since + self.group.spec.updating.healthy_within());
             }
             Verdict::Booting if self.has_crashed(member) => return Some(self.retry_after_crash_at(member)),
             Verdict::Booting => {
-                return Some(member.since.max(self.observed.leading_since) + healing.boots_within());
+                return Some(boots_since + healing.boots_within());
             }
             Verdict::Unhealthy { since } if self.not_running(member).is_some() => since,
             Verdict::Unhealthy { since } => {

@@ -32,11 +32,14 @@ pub(super) const BACK_UP: Phase<Run> = Phase::new("taking a backup", |run| Box::
     .done_if(|progress| progress.applied.cluster.backups.is_none());
 
 async fn log_in(run: &mut Run) -> PhaseResult {
-    let Run { file, account, record, steps, .. } = run;
+    let Run { file, account, record, steps, has_replaced_seed, .. } = run;
     let mut machines = account.machines().await?;
     machines.retain(|machine| machine.owner() == record.id);
     machines.sort_by_key(|machine| machine.instance.id.as_str() != record.seed);
-    let session = Session::open(file, &account.control_plane_in(&machines)).await?;
+    let session = Session::open(file, &account.control_plane_in(&machines)).await.map_err(|failure| {
+        let remedy = "the first machine is gone; if it was lost before it had finished its boot, the other machines cannot form a cluster";
+        if *has_replaced_seed { failure.remedy(remedy) } else { failure }
+    })?;
     let command = session.save_context(file, record).await?;
     steps.done(&format!("the first manager runs; see `{command}`"));
     let (applied, _) = stored(&session.client, &file.name).await?;

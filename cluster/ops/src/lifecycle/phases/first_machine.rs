@@ -74,7 +74,7 @@ async fn boot(run: &mut Run) -> PhaseResult {
             let failure = Failure::new(
                 "the first control-plane machine could no longer finish its boot, and was removed",
             )
-            .cause("its boot token had expired, or the upload of the cluster's state was cancelled");
+            .cause("the attempt was too old for its boot tokens, or the upload of the cluster's state was cancelled");
             return Err(PhaseError::Discard(failure.remedy("run this command again")));
         }
         seed.verify_host_key().await?;

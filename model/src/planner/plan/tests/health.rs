@@ -234,6 +234,8 @@ fn a_member_misses_its_boot_deadline_only_by_evidence_from_after_it() {
     assert!(!is_given_up(&booted.plan()), "it has not been checked yet");
     story.look();
     assert!(is_given_up(&story.plan()));
+    story.observed.founding_at = story.now;
+    assert!(!is_given_up(&story.plan()), "it could not join before the first machine had booted");
 }
 
 #[test]

@@ -73,7 +73,8 @@ async fn the_first_manager_makes_the_swarm_and_everybody_else_waits_for_it() {
 
 #[tokio::test]
 async fn a_deferred_join_needs_no_engine_and_keeps_the_link() {
-    let (fake, properties) = (Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)])), r#"{"BootService":{}}"#);
+    let (fake, properties) =
+        (Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)])), r#"{"BootService":{}}"#);
     let workers = flavor(Role::Worker, &fake);
     let mut spec = InstanceSpec { init: String::new(), ..base(None, "0") };
     let complete = prepare(&workers, properties, spec.clone()).await.expect("the Swarm exists");
