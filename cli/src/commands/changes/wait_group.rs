@@ -13,6 +13,17 @@ use crate::report::{self, Failure};
 
 const LAST_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// `stored` is the rollout's own reason. The waits do not have it during a rollback, or if they were computed before the rollout stopped.
+fn cause_of_end(group: &pb::Group, stored: &str) -> String {
+    let is_explained =
+        !group.phase.ends_with("Back") && group.waits.iter().any(|it| it.message.contains(stored));
+    match group.waits.first() {
+        _ if !is_explained && !stored.is_empty() => stored.to_owned(),
+        Some(first) => first.message.clone(),
+        None => group.summary.clone(),
+    }
+}
+
 /// The failure to report if the rollout to this revision has stopped or was rolled back.
 async fn ended(client: &Client, name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
     let what = match group.phase.as_str() {
@@ -22,14 +33,8 @@ async fn ended(client: &Client, name: &str, group: &pb::Group, revision: u64) ->
         "RollingBack" | "RolledBack" if group.revision > revision => "was rolled back",
         _ => return None,
     };
-    let mut cause = group.waits.first().map_or_else(|| group.summary.clone(), |first| first.message.clone());
-    // During a rollback, the waits are those of the rollback, and do not say why it began.
-    if group.phase.ends_with("Back")
-        && let Ok(rollout) = client.call(async |c| c.rollouts().status(about(name)).await).await
-        && !rollout.message.is_empty()
-    {
-        cause = rollout.message;
-    }
+    let status = client.call(async |c| c.rollouts().status(about(name)).await).await;
+    let cause = cause_of_end(group, &status.map(|it| it.message).unwrap_or_default());
     Some(
         Failure::new(format!("the rollout of `{name}` to revision {revision} {what}"))
             .cause(cause)
@@ -167,4 +172,19 @@ pub(crate) async fn wait_until_destroyed(
         }
     };
     watching(name, destroyed).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_from_before_the_stop_is_not_its_cause() {
+        let cause = |wait: &str| {
+            let waits = vec![pb::Wait { message: wait.to_owned(), ..Default::default() }];
+            cause_of_end(&pb::Group { phase: "Paused".into(), waits, ..Default::default() }, "a bad setting")
+        };
+        assert_eq!(cause("Instance 8 is being drained."), "a bad setting");
+        assert_eq!(cause("The rollout is paused: a bad setting."), "The rollout is paused: a bad setting.");
+    }
 }
