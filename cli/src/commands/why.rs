@@ -15,7 +15,7 @@ use crate::report::Failure;
 #[derive(Args)]
 pub(crate) struct WhyArgs {
     /// What to explain: a group (web), a slot, which is one member's position in a group (web/3), an
-    /// instance ID, or another object (ingress/web)
+    /// instance ID, a host name, or another object (ingress/web)
     #[arg(value_name = "GROUP|GROUP/SLOT|INSTANCE|KIND/NAME")]
     what: String,
     #[arg(hide = true, value_name = "NAME")]

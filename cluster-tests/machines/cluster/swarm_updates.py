@@ -217,10 +217,11 @@ def restart(cluster):
     """Restarts the machine with the database, by its host name."""
     begin(cluster)
     server = max(cluster.servers(POOL), key=cluster.member)
-    before = boot_id(server)
+    before, name = boot_id(server), on(server, "hostname").strip()
+    check(f"{cluster.name}-{POOL}/" in cluster.infrakit("why", name), "`why` does not know the host name")
     with serving(cluster) as requests:
         began = time.monotonic()
-        cluster.infrakit("instance", "restart", on(server, "hostname").strip(), "--wait", timeout=900)
+        cluster.infrakit("instance", "restart", name, "--wait", timeout=900)
         seconds = time.monotonic() - began
         check(boot_id(server) != before, "the machine has not rebooted")
     return f"restarted in {seconds:.0f} s; none of {len(requests)} requests failed"

@@ -24,8 +24,20 @@ use crate::auth::Principal;
 #[tonic::async_trait]
 impl Diagnostics for Service {
     async fn explain(&self, request: Request<pb::ExplainRequest>) -> Answered<pb::Explanation> {
+        let named = self.find(&self.replica.published().state, "", &request.get_ref().about);
         self.compute(&self.diagnosing, request, async |client, request| {
-            diagnosis::why::explain(client, &request.about).await
+            match (diagnosis::why::explain(client, &request.about).await, named) {
+                // The name is that of a host or of a node.
+                (Err(error), Ok((_, member))) if error.code == Code::NotFound => {
+                    diagnosis::why::explain(client, member.id.as_str()).await
+                }
+                (Err(error), Err(ambiguous))
+                    if error.code == Code::NotFound && ambiguous.code == Code::Conflict =>
+                {
+                    Err(ambiguous)
+                }
+                (explanation, _) => explanation,
+            }
         })
         .await
     }

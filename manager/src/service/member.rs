@@ -155,7 +155,12 @@ impl Service {
     }
 
     /// Like [`find`], but `name` may also be the name of a host or of a node.
-    fn find(&self, state: &State, within: &str, name: &str) -> Result<(GroupId, InstanceRef), Error> {
+    pub(super) fn find(
+        &self,
+        state: &State,
+        within: &str,
+        name: &str,
+    ) -> Result<(GroupId, InstanceRef), Error> {
         let error = match find(state, within, name) {
             Err(error) if error.code == Code::NotFound => error,
             found => return found,
