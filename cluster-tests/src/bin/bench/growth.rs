@@ -187,7 +187,7 @@ async fn of_one(groups: usize) -> Measured {
 }
 
 /// Of a core in percent, and its memory.
-async fn resting(cluster: &Cluster) -> (f64, f64) {
+pub(crate) async fn resting(cluster: &Cluster) -> (f64, f64) {
     let pid = cluster.manager(cluster.leader().await).pid();
     let (before, began) = (cpu_seconds(pid), Instant::now());
     until("the time at rest is over", async || (began.elapsed() >= WINDOW).then_some(())).await;

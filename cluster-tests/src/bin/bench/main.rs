@@ -12,6 +12,7 @@ use cluster_tests::{Cluster, Options, group, until, until_listening};
 use model::tags::{self, Tags};
 use spi::{Call, Instances};
 
+mod agents;
 mod autoscale;
 mod changes;
 mod cloud;
@@ -84,6 +85,9 @@ async fn main() {
     }
     if wants("growth") || wants("replacing") {
         rows.push(rollout::large().await);
+    }
+    if wants("agents") {
+        rows.extend(agents::run().await);
     }
     if wants("linear") {
         rows.extend(linear::run().await);
