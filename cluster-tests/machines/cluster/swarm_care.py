@@ -1,4 +1,4 @@
-"""The trials of what a Swarm's nodes keep: labels that were set by hand, and images on a full disk."""
+"""The trials of what nodes keep: labels that were set by hand, and a Swarm's images on a full disk."""
 
 import json
 import time
@@ -14,11 +14,13 @@ BUILT = "built-here:1"
 
 def inherited_labels(cluster):
     """A successor gets the label when it is created first, when it is created afterwards, and when the machine was lost."""
-    check(not cluster.is_kubernetes and cluster.workers > 1, "this trial needs a Swarm with two workers")
+    check(cluster.workers > 1, "this trial needs two workers")
     cluster.ensure()
     original = cluster.read()
 
     def labels(server):
+        if cluster.is_kubernetes:
+            return json.loads(cluster.client("get", "node", cluster.node(server), "-o", "jsonpath={.metadata.labels}"))
         return json.loads(cluster.docker("node", "inspect", "--format={{json .Spec.Labels}}", cluster.node(server)))
 
     def successor(server, action):
@@ -31,15 +33,17 @@ def inherited_labels(cluster):
 
     empty, *_, holder = sorted(cluster.servers(POOL), key=cluster.member)
     for it in (empty, holder):
-        cluster.docker("node", "update", "--label-add=edge=yes", cluster.node(it))
+        node = cluster.node(it)
+        cluster.client(*(("label", "node", node, "edge=yes") if cluster.is_kubernetes else ("node", "update", "--label-add=edge=yes", node)))
     empty = replace(empty)
     cluster.apply(changed(original, "Workers", POOL, Updating={"MaxSurge": 0, "MaxUnavailable": 1}))
     empty = replace(empty)
     empty = successor(empty, lambda: cluster.terminate(empty))
-    check(labels(empty).get("edge") == "yes", "the label is lost")
+    until("the third successor has the label", lambda: labels(empty).get("edge") == "yes", 30)
     cluster.databases.give_up()
     check("edge" not in labels(replace(holder, "--allow-data-loss")), "the successor of a machine with data has its label")
-    check(not cluster.docker("config", "ls", "--quiet"), "a config is left")
+    notes = ("get", "configmaps", "-A", "-l", "infrakit.io/labels-of", "-o", "name") if cluster.is_kubernetes else ("config", "ls", "--quiet")
+    check(not cluster.client(*notes).strip(), "a note with labels is left")
     cluster.apply(original)
     return "kept through three replacements"
 

@@ -139,6 +139,14 @@ impl ApiServer {
         Api::all(self.client.clone())
     }
 
+    /// The objects of one kind in `kube-system`.
+    pub(crate) fn in_system<K>(&self) -> Api<K>
+    where
+        K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
+    {
+        Api::namespaced(self.client.clone(), SYSTEM)
+    }
+
     fn nodes(&self) -> Api<Node> {
         self.all()
     }
@@ -182,7 +190,7 @@ impl ApiServer {
     }
 
     pub(crate) async fn has_config_map(&self, name: &str) -> Result<bool, String> {
-        Ok(timed(Api::<ConfigMap>::namespaced(self.client.clone(), SYSTEM).get_opt(name)).await?.is_some())
+        Ok(timed(self.in_system::<ConfigMap>().get_opt(name)).await?.is_some())
     }
 
     /// Creates or updates an object in `kube-system` with these fields.
@@ -195,8 +203,8 @@ impl ApiServer {
     {
         fields["apiVersion"] = K::api_version(&()).into();
         fields["kind"] = K::kind(&()).into();
-        fields["metadata"] = json!({"name": name});
-        let objects = Api::<K>::namespaced(self.client.clone(), SYSTEM);
+        fields["metadata"]["name"] = name.into();
+        let objects = self.in_system::<K>();
         timed(objects.patch(name, &PatchParams::apply("infrakit").force(), &Patch::Apply(fields)))
             .await
             .map(drop)
@@ -239,7 +247,7 @@ impl ApiServer {
     pub(crate) async fn static_pods_on(&self, node: &str) -> Result<Vec<Pod>, String> {
         let on_node =
             ListParams::default().labels("tier=control-plane").fields(&format!("spec.nodeName={node}"));
-        Ok(timed(Api::<Pod>::namespaced(self.client.clone(), SYSTEM).list(&on_node)).await?.items)
+        Ok(timed(self.in_system::<Pod>().list(&on_node)).await?.items)
     }
 
     pub(crate) async fn volumes(&self) -> Result<Vec<PersistentVolume>, String> {
@@ -249,7 +257,7 @@ impl ApiServer {
     /// Sets the tag of kube-proxy's image, unless there is no kube-proxy or its tag is not a plain version.
     pub(crate) async fn upgrade_kube_proxy(&self, version: Version) -> Result<(), String> {
         const NAME: &str = "kube-proxy";
-        let sets = Api::<DaemonSet>::namespaced(self.client.clone(), SYSTEM);
+        let sets = self.in_system::<DaemonSet>();
         let pod = timed(sets.get_opt(NAME)).await?.and_then(|it| it.spec?.template.spec);
         let image = pod
             .and_then(|it| it.containers.into_iter().find(|it| it.name == NAME)?.image)

@@ -235,16 +235,21 @@ impl Flavors for Flavor {
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let cluster = self.cluster(properties).map_err(|error| Error::new(Class::Conflict, error.message))?;
         let machine = machine(instance)?;
-        step(format!("the Node {} cannot be removed yet", machine.node), cluster.drain(&machine)).await
+        let drain = async {
+            cluster.leave_labels(instance).await;
+            cluster.drain(&machine).await
+        };
+        step(format!("the Node {} cannot be removed yet", machine.node), drain).await
     }
 
     async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let Some(machine) = Machine::of(instance) else { return Ok(()) };
-        step(
-            format!("cannot clean up the Node {}", machine.node),
-            self.cluster(properties)?.clean_up(&machine),
-        )
-        .await
+        let cluster = self.cluster(properties)?;
+        let clean_up = async {
+            cluster.leave_labels(instance).await;
+            cluster.clean_up(&machine).await
+        };
+        step(format!("cannot clean up the Node {}", machine.node), clean_up).await
     }
 
     async fn enter_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {

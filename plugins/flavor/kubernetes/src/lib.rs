@@ -26,6 +26,7 @@ mod hardened_settings;
 mod hardening;
 mod health;
 mod host_pod;
+mod inheritance;
 mod install;
 mod inventory;
 mod keys;

@@ -97,6 +97,12 @@ impl Cluster<'_> {
         {
             tracing::debug!(why, "cannot record the declared labels and taints of Nodes; will retry");
         }
+        if !self.context.read_only
+            && self.is_established()
+            && let Err(why) = self.inherit_labels().await
+        {
+            tracing::debug!(why, "cannot give new Nodes the labels of their predecessors; will retry");
+        }
         review
     }
 
