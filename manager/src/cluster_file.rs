@@ -9,7 +9,7 @@ use cluster_expand::{Expansion, resolved};
 use model::objects::cluster::Cluster;
 use spi::blueprint::Features;
 
-pub(crate) use release::is_release_missing;
+pub(crate) use release::{is_later_patch, is_release_missing, with_newest_patch};
 
 /// The error for a mistake in the file. The message begins with the path of a field, and has one line for each mistake.
 pub(crate) fn mistake(what: impl Into<String>) -> Error {

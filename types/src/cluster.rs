@@ -170,6 +170,7 @@ impl Cluster {
         node::read(properties.get("Node"), &properties);
         let control_plane = properties.get("ControlPlane");
         Self {
+            maintenance: Maintenance::read(properties.get("Maintenance"), &orchestrator),
             orchestrator,
             flavor: properties.get("Kubernetes").or(properties.get("Swarm")).get("Properties").map(),
             add_ons: add_ons.map(),
@@ -185,7 +186,6 @@ impl Cluster {
                 .collect(),
             access: Access::read(properties.get("Access").required()),
             backups: Backups::read(properties.get("Backups")),
-            maintenance: Maintenance::read(properties.get("Maintenance")),
             notifications: Webhook::read_all(&properties.get("Notifications")),
             resolved: stored.get("Resolved").tags(),
             groups: stored.get("Groups").texts().iter().map(GroupId::new).collect(),

@@ -1,4 +1,4 @@
-"""The trial `kubernetes-in-place`: Kubernetes 1.33 becomes 1.34, and a kubelet setting changes, on the running machines."""
+"""The trials in which Kubernetes gets a new release, or a kubelet setting, on the running machines."""
 
 import json
 import time
@@ -9,8 +9,10 @@ from hardening import ENCRYPTED, stored_secrets
 from laptops import LAPTOP
 from subject import CONTROL_PLANE, KUBERNETES_VERSION, POOL, changed, kubernetes, on
 from support import check, repeating, until
+from topology import STATE
 
 OLD_VERSION = "1.33.4"
+OLD_PATCH = "1.34.0"
 SERVE = "mkdir -p /tmp/www && echo site >/tmp/www/index.html && exec httpd -f -p 8080 -h /tmp/www"
 
 
@@ -124,6 +126,42 @@ def kubernetes_in_place(cluster):
     until("the cluster is whole", cluster.check_whole, 120, 3)
     check(cluster.identities() == machines, "a machine was replaced")
     return f"upgraded in {upgrade_seconds:.0f} s, a kubelet setting in {setting_seconds:.0f} s; none of {len(answers)} requests failed"
+
+
+def patch_releases(cluster):
+    """The managers follow the download site. They hold a release back until its downtime is allowed."""
+    check(cluster.is_kubernetes and cluster.managers == cluster.workers == 1, "this trial needs Kubernetes on 1+1 machines")
+    cluster.delete()
+    cluster.init()
+    settings = kubernetes(KUBERNETES_VERSION) | {"Version": "1.34"}
+    settings["Properties"]["Install"]["Checksums"] |= kubernetes(OLD_PATCH)["Properties"]["Install"]["Checksums"]
+    spec = changed(cluster.read(), "Kubernetes", **settings)
+    cluster.write(spec)
+    stable = STATE / "www/stable-1.34.txt"
+    stable.parent.mkdir(exist_ok=True)
+    stable.write_text(f"v{OLD_PATCH}\n")
+    cluster.create()
+    stable.unlink()
+    cluster.ensure_database()
+    machines = cluster.identities()
+
+    def versions():
+        return set(cluster.client("get", "nodes", "-o", "jsonpath={..kubeletVersion}").split())
+
+    def until_held(reason):
+        until(f"the release is held: {reason}", lambda: reason in " ".join(cluster.doctor().split()), 300, 2)
+        check(versions() == {f"v{OLD_PATCH}"}, f"the nodes have {versions()}")
+
+    spec["Maintenance"] = {"Windows": ["00:00-24:00"], "KubernetesPatches": True}
+    cluster.submit(spec)
+    until_held(f"{KUBERNETES_VERSION} is held back: the change means downtime")
+    spec["Maintenance"]["AllowDowntime"] = True
+    cluster.submit(spec)
+    until("the nodes have the new release", lambda: versions() == {f"v{KUBERNETES_VERSION}"}, 900, 3)
+    cluster.until_healthy()
+    cluster.apply(spec)
+    check(versions() == {f"v{KUBERNETES_VERSION}"} and cluster.identities() == machines, "the file has undone the update")
+    return f"{OLD_PATCH} became {KUBERNETES_VERSION} on the same machines, after the consent to downtime"
 
 
 def kubernetes_by_hand(cluster):

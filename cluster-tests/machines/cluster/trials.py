@@ -30,7 +30,7 @@ from hardening import harden
 from host_keys import host_keys
 from in_place import in_place
 from kills import interrupted_delete, kills
-from kubernetes_in_place import kubernetes_by_hand, kubernetes_in_place
+from kubernetes_in_place import kubernetes_by_hand, kubernetes_in_place, patch_releases
 from many_workers import many_workers
 from mesh import mesh
 from new_program import new_program
@@ -47,7 +47,8 @@ ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.und
 ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
-ALL += [host_keys, no_secrets, in_place, kubernetes_in_place, kubernetes_by_hand, mesh, *swarm_updates.TRIALS, *swarm_care.TRIALS]
+ALL += [host_keys, no_secrets, in_place, kubernetes_in_place, kubernetes_by_hand, patch_releases, mesh]
+ALL += [*swarm_updates.TRIALS, *swarm_care.TRIALS]
 # These begin with a healthy cluster, and need one without a database.
 FAILURES = [*failures.TRIALS, *swarm_failures.TRIALS, *kubernetes_failures.TRIALS, *boot_failures.TRIALS, *bad_changes.TRIALS]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL + FAILURES}

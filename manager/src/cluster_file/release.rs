@@ -2,7 +2,7 @@
 //!
 //! The results stay in `Resolved` also after the version has changed, so a return to the earlier file gives the earlier machines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::literals::masks_in;
@@ -98,6 +98,51 @@ pub(super) async fn resolve(cluster: &mut Cluster, warnings: &mut Vec<String>) -
     Ok(())
 }
 
+/// Whether `new` may replace the stored entry of `Resolved`. Only a release that a minor version stands for changes, and only forward.
+pub(crate) fn is_later_patch(key: &str, stored: &str, new: &str) -> bool {
+    let minor = key.strip_prefix(Cluster::RELEASE).map(numbers).unwrap_or_default();
+    let new = numbers(new);
+    minor.len() == 2 && new.len() == 3 && new.starts_with(&minor) && new > numbers(stored)
+}
+
+/// The newest release of the cluster's minor version and the entries of `Resolved` for it, unless the cluster has that release.
+pub(crate) async fn with_newest_patch(
+    cluster: &Cluster,
+) -> Result<Option<(String, BTreeMap<String, String>)>, Error> {
+    let failure = |what: String| Error::new(Code::Conflict, what);
+    let written = cluster.kubernetes_version().unwrap_or_default();
+    let current = cluster.pinned_release().ok_or_else(|| {
+        failure("InfraKit 0.5.0 has recorded no release for this cluster; change Kubernetes.Version once yourself".into())
+    })?;
+    let minor = written.trim_start_matches('v');
+    let release = newest_release(download_site(cluster), minor).await.map_err(failure)?;
+    let key = format!("{}{written}", Cluster::RELEASE);
+    if !is_later_patch(&key, current, &release) {
+        return Ok(None);
+    }
+    let mut entries = pins_for(cluster, &release).await?;
+    if !has_checksums(cluster, current, &release, &entries) {
+        return Err(failure(format!("{release} is held back: its checksums are unknown")));
+    }
+    // With the second entry, a file that names the current release in full gives the current machines again.
+    entries.extend([(key, release.clone()), (format!("{}{current}", Cluster::RELEASE), current.to_owned())]);
+    Ok(Some((release, entries)))
+}
+
+/// Whether every pool can verify all the programs of `new` that it can verify of `current`. `pins` are those of [`pins_for`].
+fn has_checksums(cluster: &Cluster, current: &str, new: &str, pins: &BTreeMap<String, String>) -> bool {
+    let resolved = cluster.resolved.keys().chain(pins.keys()).filter_map(|key| key.strip_prefix(CHECKSUM));
+    let known = Vec::from_iter(resolved.chain(VERSIONS.checksums.keys().map(String::as_str)));
+    cluster.pools().all(|pool| {
+        let written = written_install(cluster, pool, "Checksums").and_then(Value::as_object);
+        let keys = written.map_or_else(|| known.clone(), |it| it.keys().map(String::as_str).collect());
+        let programs_of = |release: &str| {
+            BTreeSet::from_iter(keys.iter().filter_map(|key| key.strip_prefix(release)?.strip_prefix('/')))
+        };
+        !programs_of(new).is_empty() && programs_of(new).is_superset(&programs_of(current))
+    })
+}
+
 /// A mirror can stand in for the download site if its answers are authentic, and if its URL has no hidden password.
 fn download_site(cluster: &Cluster) -> &str {
     let mirror = written_install(cluster, &cluster.control_plane, "Mirror").and_then(Value::as_str);
@@ -155,6 +200,42 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_the_release_of_a_minor_version_moves_and_only_forward() {
+        let moves =
+            |version: &str, new| is_later_patch(&format!("{}{version}", Cluster::RELEASE), "1.34.9", new);
+        assert!(moves("1.34", "1.34.10") && moves("v1.34", "1.34.10"));
+        for (version, new) in [
+            ("1.34", "1.34.9"),
+            ("1.34", "1.34.2"),
+            ("1.34", "1.35.0"),
+            ("1.34", "1.34.10-rc.1"),
+            ("1.34.9", "1.34.10"),
+        ] {
+            assert!(!moves(version, new), "{version} to {new}");
+        }
+        assert!(!is_later_patch("Kubernetes.Runc.1.34", "1.34.9", "1.34.10"));
+    }
+
+    #[test]
+    fn a_new_release_needs_every_checksum_that_the_current_one_has() {
+        let entries = |prefix: &str, keys: &[&str]| {
+            BTreeMap::from_iter(keys.iter().map(|key| (format!("{prefix}{key}/kubeadm"), String::new())))
+        };
+        let check = |written: Option<&[&str]>, found: &[&str]| {
+            let install = json!({"Install": {"Checksums": written.map(|keys| entries("", keys))}});
+            let mut cluster =
+                Cluster::from_properties(&json!({"Kubernetes": {"Version": "1.34", "Properties": install}}));
+            cluster.resolved = entries(CHECKSUM, &["1.34.90/amd64", "1.34.90/arm64"]);
+            has_checksums(&cluster, "1.34.90", "1.34.91", &entries(CHECKSUM, found))
+        };
+        let both = ["1.34.91/amd64", "1.34.91/arm64"];
+        assert!(check(None, &both));
+        assert!(!check(None, &both[1..]) && !check(None, &[]));
+        assert!(check(Some(&["1.34.90/amd64", "1.34.91/amd64"]), &[]));
+        assert!(!check(Some(&["1.34.90/amd64"]), &both));
+    }
 
     #[test]
     fn a_mirror_whose_password_is_hidden_is_not_asked() {

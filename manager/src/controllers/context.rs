@@ -23,7 +23,7 @@ use super::background::Background;
 use super::balancer_states::RecentStates;
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
-use super::status::{Item, Problems, Progress, Status};
+use super::status::{Item, Problem, Problems, Progress, Status};
 use super::traffic::Ingresses;
 use crate::world::World;
 
@@ -206,6 +206,16 @@ impl<W: World> Context<W> {
     /// `None` until this leader has computed them. A change causes no pass.
     pub(super) fn problems(&self) -> Option<Problems> {
         self.shared.assessments.problems()
+    }
+
+    /// Lets a patch release of Kubernetes begin, or holds it.
+    pub(super) fn set_window_free(&self, is_free: bool) {
+        self.shared.assessments.set_window_free(is_free);
+    }
+
+    /// A change causes no pass.
+    pub(super) fn release_problem(&self) -> Option<Problem> {
+        self.shared.assessments.release_problem()
     }
 
     /// `None` until this leader has reviewed the group.

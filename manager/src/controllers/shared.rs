@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::balancer_states::RecentStates;
 use super::observer::Observers;
 use super::scaling_history::{Sample, ScalingHistory};
-use super::status::{Problems, Progress, Status};
+use super::status::{Problem, Problems, Progress, Status};
 use super::users::Users;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
@@ -48,6 +48,10 @@ struct Latest {
     add_ons: BTreeMap<GroupId, (Revision, Vec<AddOnStatus>)>,
     /// Computed only while a cluster has notifications.
     problems: Option<Problems>,
+    /// Why the cluster does not get the newest patch release of Kubernetes.
+    release_problem: Option<Problem>,
+    /// The maintenance window is open, and its security updates and reboots have all succeeded.
+    is_window_free: bool,
 }
 
 impl Latest {
@@ -204,6 +208,22 @@ impl Assessments {
 
     pub(crate) fn put_problems(&self, problems: Option<Problems>) {
         self.all().problems = problems;
+    }
+
+    pub(super) fn set_window_free(&self, is_free: bool) {
+        self.all().is_window_free = is_free;
+    }
+
+    pub(crate) fn is_window_free(&self) -> bool {
+        self.all().is_window_free
+    }
+
+    pub(crate) fn put_release_problem(&self, problem: Option<Problem>) {
+        self.all().release_problem = problem;
+    }
+
+    pub(super) fn release_problem(&self) -> Option<Problem> {
+        self.all().release_problem.clone()
     }
 
     pub(super) fn problems(&self) -> Option<Problems> {

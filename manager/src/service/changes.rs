@@ -15,6 +15,7 @@ mod losses;
 pub(super) mod masks;
 mod misnamed;
 mod objects;
+mod patch_releases;
 mod pipeline;
 pub(super) mod prune;
 mod renames;

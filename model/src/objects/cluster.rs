@@ -121,6 +121,24 @@ mod tests {
     }
 
     #[test]
+    fn only_a_minor_version_of_kubernetes_follows_patch_releases() {
+        for (orchestrator, settings, is_valid) in [
+            ("Kubernetes", json!({"Version": "1.34"}), true),
+            ("Kubernetes", json!({"Version": "1.34.3"}), false),
+            ("Swarm", json!({}), false),
+        ] {
+            let properties = json!({
+                orchestrator: settings,
+                "Provider": {"Plugin": "google"},
+                "Access": {"SSHKey": "key.pub"},
+                "Maintenance": {"Windows": ["Sun 03:00-06:00"], "KubernetesPatches": true},
+            });
+            let checked = check(key("cluster/prod").unwrap(), properties, Value::Null);
+            assert_eq!(checked.is_ok(), is_valid, "{settings}");
+        }
+    }
+
+    #[test]
     fn maintenance_needs_valid_windows() {
         for (windows, is_valid) in [(&["Sun 03:00-06:00"][..], true), (&[], false), (&["at night"], false)] {
             let properties = json!({

@@ -1,6 +1,8 @@
 //! When a cluster's machines get security updates and reboot.
 
+use super::Orchestrator;
 use crate::field::Field;
+use crate::versions::numbers;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Maintenance {
@@ -8,14 +10,28 @@ pub struct Maintenance {
     pub windows: Vec<String>,
     /// Whether an only manager, or a node with data, may reboot.
     pub allows_downtime: bool,
+    /// Whether the cluster moves to each new patch release of its Kubernetes version.
+    pub follows_patch_releases: bool,
 }
 
 impl Maintenance {
-    pub(super) fn read(field: Field<'_>) -> Option<Self> {
-        let field = field.with_only(&["Windows", "AllowDowntime"]);
+    pub(super) fn read(field: Field<'_>, orchestrator: &Orchestrator) -> Option<Self> {
+        let field = field.with_only(&["Windows", "AllowDowntime", "KubernetesPatches"]);
+        let patches = field.get("KubernetesPatches");
+        let follows_patch_releases = patches.flag().unwrap_or(false);
+        match orchestrator {
+            _ if !follows_patch_releases => {}
+            Orchestrator::Swarm { .. } => patches.wrong("this cluster is a Swarm", "remove the field"),
+            Orchestrator::Kubernetes { version, .. } if numbers(version).len() > 2 => patches.wrong(
+                "Kubernetes.Version names one patch release",
+                "write the version with two numbers, or remove this field",
+            ),
+            Orchestrator::Kubernetes { .. } => {}
+        }
         (!field.is_absent()).then(|| Self {
             windows: field.get("Windows").texts(),
             allows_downtime: field.get("AllowDowntime").flag().unwrap_or(false),
+            follows_patch_releases,
         })
     }
 }

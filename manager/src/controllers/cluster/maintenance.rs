@@ -86,10 +86,13 @@ impl Maintenance {
         let machines = machines(&groups, context.world());
         let is_open = self.windows.open_next(context.now()).is_none();
         let is_quiet = !groups.iter().any(|it| it.state.has_disruption() || it.state.is_rolling());
-        if is_open && is_quiet && self.take_next_step(&groups, &machines, context) {
+        let is_working = is_open && is_quiet && self.take_next_step(&groups, &machines, context);
+        if is_working {
             context.wake_in(BUSY_CHECK_INTERVAL);
         }
-        self.problem(&groups, &machines, context.now())
+        let problem = self.problem(&groups, &machines, context.now());
+        context.set_window_free(is_open && is_quiet && !is_working && problem.is_none());
+        problem.or_else(|| context.release_problem())
     }
 
     fn needs_consent(&self, machine: &Machine<'_>) -> bool {

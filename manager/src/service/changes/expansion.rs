@@ -123,7 +123,13 @@ impl Service {
             key.split_once('.').is_some_and(|(of, _)| [plugin.lookup(), "Kubernetes"].contains(&of))
         };
         for (key, value) in inputs.resolved.into_iter().filter(|(key, _)| is_lookup(key)) {
-            cluster.resolved.entry(key).or_insert(value);
+            if cluster
+                .resolved
+                .get(&key)
+                .is_none_or(|stored| cluster_file::is_later_patch(&key, stored, &value))
+            {
+                cluster.resolved.insert(key, value);
+            }
         }
 
         resolve_keys(&mut cluster, old, &inputs.ssh_keys)?;
