@@ -170,7 +170,7 @@ impl Cluster {
         node::read(properties.get("Node"), &properties);
         let control_plane = properties.get("ControlPlane");
         Self {
-            maintenance: Maintenance::read(properties.get("Maintenance"), &orchestrator),
+            maintenance: Maintenance::read(properties.get("Maintenance"), orchestrator.kubernetes_version()),
             orchestrator,
             flavor: properties.get("Kubernetes").or(properties.get("Swarm")).get("Properties").map(),
             add_ons: add_ons.map(),
@@ -211,10 +211,7 @@ impl Cluster {
 
     /// `Kubernetes.Version`, as written.
     pub fn kubernetes_version(&self) -> Option<&str> {
-        match &self.orchestrator {
-            Orchestrator::Kubernetes { version, .. } => Some(version),
-            Orchestrator::Swarm { .. } => None,
-        }
+        self.orchestrator.kubernetes_version()
     }
 
     /// The Kubernetes release, unless the cluster got it from InfraKit 0.5.0, which pinned nothing for it.
@@ -261,6 +258,13 @@ impl Cluster {
 }
 
 impl Orchestrator {
+    fn kubernetes_version(&self) -> Option<&str> {
+        match self {
+            Self::Kubernetes { version, .. } => Some(version),
+            Self::Swarm { .. } => None,
+        }
+    }
+
     fn read(cluster: &Field<'_>, provider: &Provider) -> Self {
         let kubernetes = cluster.get("Kubernetes");
         let swarm = cluster.get("Swarm");

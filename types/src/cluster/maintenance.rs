@@ -1,6 +1,5 @@
 //! When a cluster's machines get security updates and reboot.
 
-use super::Orchestrator;
 use crate::field::Field;
 use crate::versions::numbers;
 
@@ -15,18 +14,18 @@ pub struct Maintenance {
 }
 
 impl Maintenance {
-    pub(super) fn read(field: Field<'_>, orchestrator: &Orchestrator) -> Option<Self> {
+    pub(super) fn read(field: Field<'_>, kubernetes_version: Option<&str>) -> Option<Self> {
         let field = field.with_only(&["Windows", "AllowDowntime", "KubernetesPatches"]);
         let patches = field.get("KubernetesPatches");
         let follows_patch_releases = patches.flag().unwrap_or(false);
-        match orchestrator {
+        match kubernetes_version {
             _ if !follows_patch_releases => {}
-            Orchestrator::Swarm { .. } => patches.wrong("this cluster is a Swarm", "remove the field"),
-            Orchestrator::Kubernetes { version, .. } if numbers(version).len() > 2 => patches.wrong(
+            None => patches.wrong("this cluster is a Swarm", "remove the field"),
+            Some(version) if numbers(version).len() > 2 => patches.wrong(
                 "Kubernetes.Version names one patch release",
                 "write the version with two numbers, or remove this field",
             ),
-            Orchestrator::Kubernetes { .. } => {}
+            Some(_) => {}
         }
         (!field.is_absent()).then(|| Self {
             windows: field.get("Windows").texts(),
