@@ -70,7 +70,7 @@ def test_every_route_but_the_logins_needs_credentials(shared):
         else:
             forged = {"infrakit-asked-as": "admin", "infrakit-forwarded": "1"}
             assert anonymous.request(method, re.sub(r"{\w+}", "x", path), headers=forged).status_code == 401, path
-    assert public == {"Sessions/Open", "Access/Login", "Boots/Fetch", "Boots/Report", "Agents/Sync"}
+    assert public == {"Sessions/Open", "Access/Login", "Boots/Fetch", "Boots/FetchStep", "Boots/Report", "Agents/Sync"}
 
 
 def test_only_a_current_reusable_user_token_is_a_bearer_token(shared):

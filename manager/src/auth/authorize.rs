@@ -392,9 +392,16 @@ mod tests {
         let admin = Principal::new("user:root".into(), Role::Admin);
         for path in &all {
             let may = own.contains(path)
-                || ["/Login", "Sessions/Open", "Boots/Fetch", "Boots/Report", "Agents/Sync"]
-                    .iter()
-                    .any(|it| path.ends_with(it));
+                || [
+                    "/Login",
+                    "Sessions/Open",
+                    "Boots/Fetch",
+                    "Boots/FetchStep",
+                    "Boots/Report",
+                    "Agents/Sync",
+                ]
+                .iter()
+                .any(|it| path.ends_with(it));
             assert_eq!(admit(&resizer, path, not_forwarded()).is_ok(), may, "{path}");
             assert_eq!(
                 admit(&resizer, path, forwarded_for(&admin)).is_ok(),

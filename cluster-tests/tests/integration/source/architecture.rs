@@ -43,6 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-template",
             "infrakit-raft",
             "infrakit-spi",
+            "infrakit-kit",
             "infrakit-api",
             "infrakit-http",
             "infrakit-cluster-expand",
