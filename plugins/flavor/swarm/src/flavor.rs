@@ -287,7 +287,7 @@ impl Flavors for Nodes {
             None => boot::join(&[
                 (
                     "the Swarm flavor",
-                    &boot::supervise(&self.boot_steps(&read, Some(script).filter(|_| !is_deferred))),
+                    &boot::supervise(&self.boot_steps(&read, (!is_deferred).then_some(script))),
                 ),
                 ("Init", &spec.init),
             ])
