@@ -23,11 +23,13 @@ impl Machines {
 
     pub(super) async fn answer(&self, number: usize, release: &str, request: AgentRequest) -> AgentReply {
         sleep_between(1, 1500).await;
+        let leader = self.leader().map(|(_, it)| *it.watch_role().borrow());
         let software = &mut self.lock()[number].software;
         match request {
-            AgentRequest::Prepare(attempt) => software.reply(release, attempt),
+            AgentRequest::Prepare(attempt) => software.reply(release, attempt, leader),
             AgentRequest::Install(attempt) => {
-                if software.reply(release, attempt) == AgentReply::Prepared {
+                software.permitted = Some((attempt, leader));
+                if software.reply(release, attempt, leader) == AgentReply::Prepared {
                     if !software.is_drained {
                         self.violate(format!("machine {number} was updated without its drain"));
                     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use manager::AgentReply;
 use model::Timestamp;
+use raft::Role;
 use tokio::time::Instant;
 
 /// Its installation fails, and the agent rolls it back.
@@ -18,6 +19,8 @@ pub(super) struct Software {
     pub(super) is_drained: bool,
     pub(super) installing: Option<Installation>,
     failed: Option<Timestamp>,
+    /// The latest attempt that was permitted, and the role of that leader. The next leader does not know of it.
+    pub(super) permitted: Option<(Timestamp, Option<Role>)>,
     pub(super) has_tried_bad_release: bool,
     agent_down_until: Option<Instant>,
 }
@@ -54,15 +57,17 @@ impl Software {
         }
     }
 
-    pub(super) fn reply(&mut self, release: &str, attempt: Timestamp) -> AgentReply {
+    pub(super) fn reply(&mut self, release: &str, attempt: Timestamp, leader: Option<Role>) -> AgentReply {
         match self.installing.take_if(|it| it.ends <= Instant::now()) {
             Some(it) if it.release.contains(BROKEN_RELEASE) => self.failed = Some(it.attempt),
             Some(it) => self.release = it.release,
             None => {}
         }
-        match self {
+        let is_silent = self.agent_down_until > Some(Instant::now());
+        match &*self {
             Self { installing: Some(_), .. } => AgentReply::Working,
-            _ if self.agent_down_until > Some(Instant::now()) => AgentReply::Waiting("silent".into()),
+            _ if is_silent && self.permitted == Some((attempt, leader)) => AgentReply::Working,
+            _ if is_silent => AgentReply::Waiting("silent".into()),
             _ if self.failed == Some(attempt) => AgentReply::Failed("it does not start".into()),
             _ if self.release == release => AgentReply::Done,
             _ => AgentReply::Prepared,
