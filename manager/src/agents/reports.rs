@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 /// An agent calls at least every 15 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The permissions of a silent agent are forgotten after this long.
+/// The permissions of a silent agent are forgotten after this long, unless it may have installed an update.
 const PERMIT_MEMORY: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -71,7 +71,7 @@ impl AgentReports {
             let Term { reports, failed_updates, permits, .. } = &mut *term;
             reports.retain(|_, (at, _)| at.elapsed() < SILENCE_TIMEOUT);
             failed_updates.retain(|member| reports.contains_key(member));
-            permits.retain(|_, (at, _)| at.elapsed() < PERMIT_MEMORY);
+            permits.retain(|_, (at, it)| it.install != 0 || at.elapsed() < PERMIT_MEMORY);
         }
         if let Some((heard, _)) = term.permits.get_mut(member) {
             *heard = Instant::now();
@@ -135,5 +135,23 @@ impl AgentReports {
 
     pub(crate) fn has_failed_update(&self, member: &InstanceRef) -> bool {
         self.term.lock().failed_updates.contains(member)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_silence_does_not_hide_that_an_installation_was_permitted() {
+        let [updated, patched, other] =
+            ["1", "2", "3"].map(|id| InstanceRef::new(&"cloud".into(), &id.into()));
+        let reports = AgentReports::default();
+        reports.permit(&updated, |it| it.install = 7);
+        reports.permit(&patched, |it| it.patch = 7);
+        reports.term.lock().permits.values_mut().for_each(|(heard, _)| *heard -= PERMIT_MEMORY);
+        reports.insert(&other, AgentReport::default());
+        assert_eq!(reports.permits(&updated).install, 7);
+        assert_eq!(reports.permits(&patched), Permits::default());
     }
 }
