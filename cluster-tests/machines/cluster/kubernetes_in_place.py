@@ -158,7 +158,7 @@ def patch_releases(cluster):
     spec["Maintenance"]["AllowDowntime"] = True
     cluster.submit(spec)
     until("the nodes have the new release", lambda: versions() == {f"v{KUBERNETES_VERSION}"}, 900, 3)
-    cluster.until_healthy()
+    until("the cluster is whole", cluster.check_whole, 120, 3)
     cluster.apply(spec)
     check(versions() == {f"v{KUBERNETES_VERSION}"} and cluster.identities() == machines, "the file has undone the update")
     return f"{OLD_PATCH} became {KUBERNETES_VERSION} on the same machines, after the consent to downtime"

@@ -16,6 +16,7 @@ def inherited_labels(cluster):
     """A successor gets the label when it is created first, when it is created afterwards, and when the machine was lost."""
     check(cluster.workers > 1, "this trial needs two workers")
     cluster.ensure()
+    cluster.connect()
     original = cluster.read()
 
     def labels(server):
