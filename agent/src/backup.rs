@@ -1,13 +1,9 @@
-//! Takes one backup or checks the storage, as root on a control-plane machine. systemd starts it for each connection to
-//! `infrakit-backup.socket`.
+//! Takes one backup or checks the storage, as root on a control-plane machine. It runs in the unit `infrakit-backup@`, which has the
+//! plugins' environment, and returns its memory when it ends.
 
-use std::io::Read;
-use std::os::fd::AsFd;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::Duration;
 
-use api::last_backup::{CHECK_REQUEST, LastBackup, VARIABLE, cluster_in, location};
+use api::last_backup::{LastBackup, VARIABLE, cluster_in, location};
 use api::{Addresses, Client, Code, proto as pb};
 use cluster_backup::archive::{Chunks, seal};
 use cluster_backup::history::{History, compare_with_storage};
@@ -28,28 +24,27 @@ use crate::error::{Error, cannot_use};
 
 const COPY_SWARM: &str = include_str!("backup/copy_swarm.sh");
 const LOCK: &str = "/run/infrakit-backup.lock";
-/// During an upgrade, the caller may be a manager of 0.5.0, which never closes its side of the connection.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Request {
+pub enum Request {
     Take,
     /// Compares the storage with the record of the last backup. For local backups, takes one if this machine has no current one.
     Check,
 }
 
 impl Request {
-    /// The standard output is the connection, in the units of every release.
-    fn read() -> Self {
-        let read = || {
-            let socket = UnixStream::from(std::io::stdout().as_fd().try_clone_to_owned()?);
-            socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-            let mut request = Vec::new();
-            socket.take(CHECK_REQUEST.len() as u64 + 1).read_to_end(&mut request)?;
-            Ok::<_, std::io::Error>(request)
-        };
-        if read().is_ok_and(|it| it == CHECK_REQUEST) { Self::Check } else { Self::Take }
+    /// The script that serves the request in its unit. [`parse_result`] reads its output.
+    pub fn script(self) -> String {
+        let request = if self == Self::Take { "take" } else { "check" };
+        format!("request={request}\n{}", include_str!("backup/request.sh"))
     }
+}
+
+/// The backup that a request has taken, or why it has failed.
+pub fn parse_result(output: &str) -> Result<Option<LastBackup>, String> {
+    serde_json::from_str(output.lines().last().unwrap_or_default()).unwrap_or_else(|_| {
+        Err("its process ended without a result; see `journalctl -u 'infrakit-backup@*'`".to_owned())
+    })
 }
 
 fn secret(state: &State, name: &str) -> Result<String, Error> {
@@ -75,13 +70,13 @@ async fn local_directory(spec: &Backups) -> Result<Option<&str>, Error> {
     Ok(Some(local::DIRECTORY))
 }
 
-/// Serves the request on this process's connection. Returns the backup that it has taken.
+/// Returns the backup that it has taken.
 ///
 /// `etcd_snapshot` is the Kubernetes flavor's, and gets the certificate authority of etcd.
 pub async fn serve(
+    request: Request,
     etcd_snapshot: impl AsyncFnOnce(&str) -> Result<Chunks<'static>, cluster_backup::Error>,
 ) -> Result<Option<LastBackup>, Error> {
-    let request = Request::read();
     let lock = std::fs::File::create(LOCK).and_then(|file| file.lock().map(|()| file));
     let _lock = lock.map_err(cannot_use(Path::new(LOCK)))?;
     let client = Client::new(&Addresses::parse(SOCKET)?, None)?;

@@ -29,6 +29,8 @@ pub enum Error {
     NoNetwork,
     #[error("the agent cannot apply `{step}`")]
     CannotApply { step: String, source: io::Error },
+    #[error("the manager does not work with the new program; {}", if *.is_rolled_back { "the old program runs again" } else { "the old program does not start either" })]
+    UpgradeFailed { is_rolled_back: bool, source: io::Error },
     #[error(transparent)]
     InvalidState(raft::BadBackup),
     #[error("no cluster is applied")]

@@ -1,11 +1,13 @@
 //! `infrakit agent`: the service that keeps a running machine at its steps. It only dials out, and changes nothing without managers.
 
+mod backups;
 mod components;
 mod edits;
 mod enrollment;
 mod files;
 mod link;
 mod machine;
+mod peers;
 mod record;
 mod script;
 mod system;
@@ -23,12 +25,12 @@ use tokio::sync::watch;
 use crate::error::Error;
 use components::Components;
 pub(crate) use components::packages_boot_script;
-use enrollment::Enrollment;
 pub(crate) use enrollment::connect_command;
+use enrollment::{Enrollment, is_service};
 pub use enrollment::{MANAGERS, STATE_DIR, install, install_command};
 use link::Link;
 use machine::{Machine, parse_steps};
-pub(crate) use script::ADDRESS;
+pub(crate) use script::{ADDRESS, run_script};
 use worker::Worker;
 
 /// How often the agent corrects what has drifted, and tries a failed step again.
@@ -76,6 +78,7 @@ pub async fn connect(state_dir: &Path, credential: &str) -> Result<(), Error> {
 pub async fn run(state_dir: &Path) -> Result<Infallible, Error> {
     let status = watch::Sender::default();
     let (assignments, received) = watch::channel(pb::AgentAssignment::default());
+    let backups = backups::serve(&status, received.clone(), backups::start_unit);
     let worker = Worker::open(state_dir, &status, received)?;
     let mut agent = Agent {
         state_dir,
@@ -91,6 +94,7 @@ pub async fn run(state_dir: &Path) -> Result<Infallible, Error> {
     tokio::select! {
         result = worker.run() => result,
         result = agent.run() => result,
+        never = backups => Ok(never),
     }
 }
 
@@ -113,14 +117,18 @@ impl Agent<'_> {
     async fn run(&mut self) -> Result<Infallible, Error> {
         loop {
             // `cluster restore` changes these files while the agent runs.
-            if let Err(error) = self.sync(Enrollment::read(self.state_dir)?).await {
+            let known = Enrollment::read(self.state_dir)?;
+            if let Err(error) = self.sync(&known).await {
                 self.link.pause_after(&error).await;
+                if is_service(self.state_dir) && rand::random_bool(0.5) {
+                    self.link.guess = peers::guess_manager(&known.managers);
+                }
             }
         }
     }
 
     /// Reports the machine's state, waits for an assignment or for a change of that state, and passes the assignment on.
-    async fn sync(&mut self, known: Enrollment) -> Result<(), Error> {
+    async fn sync(&mut self, known: &Enrollment) -> Result<(), Error> {
         if self.converged_at.elapsed() >= CONVERGE_INTERVAL {
             self.version.clear();
         }
@@ -133,7 +141,7 @@ impl Agent<'_> {
             ..status.borrow_and_update().clone()
         };
         let assignment = tokio::select! {
-            assignment = self.link.sync(&known, report) => assignment?,
+            assignment = self.link.sync(known, report) => assignment?,
             _ = status.changed() => return Ok(()),
         };
         if assignment.version.is_empty() {
@@ -146,7 +154,7 @@ impl Agent<'_> {
         let credential =
             AgentCredential { subject: assignment.subject.clone(), tokens: assignment.tokens.clone() };
         let enrollment = Enrollment { credential, managers: assignment.managers.clone() };
-        if enrollment != known {
+        if enrollment != *known {
             enrollment.write(self.state_dir)?;
         }
         if !assignment.network.is_empty() {

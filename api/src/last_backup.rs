@@ -1,4 +1,4 @@
-//! What the managers and the backup service of a `cluster` exchange: the request for a check, and the record of the last backup.
+//! The record of the last backup of a `cluster`. The machine that has taken the backup writes it, and the managers read it.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 
 /// The variable with the [`LastBackup`].
 pub const VARIABLE: &str = "infrakit.last-backup";
-/// Asks the service to check the storage. An empty request asks for a backup.
-pub const CHECK_REQUEST: &[u8] = b"check";
 
 /// The latest verified backup. This is a stored format: add only fields that have a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

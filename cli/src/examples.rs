@@ -18,7 +18,7 @@ const EXAMPLES: &[&str] = &[
     "cluster recover prod.yaml",
     "cluster upgrade prod.yaml",
     "cluster drill prod.yaml --junit drill.xml",
-    "cluster take-backup",
+    "cluster take-backup take",
     "cluster delete prod.yaml",
     "cluster refresh prod",
     "ssh prod-general/0",

@@ -132,8 +132,9 @@ suite_cluster_upkeep() {
     cluster_trials hetzner swarm 3+2 in-place delete
     cluster_trials hetzner kubernetes 3+2 in-place delete
     cluster_trials hetzner kubernetes 1+1 kubernetes-in-place patch-releases delete
-    cluster_trials hetzner kubernetes 1+2 inherited-labels delete
+    cluster_trials hetzner kubernetes 1+2 inherited-labels lost-managers delete
     cluster_trials ssh swarm 1+1 in-place restart dead-after-restart docker-upgrade patches delete mesh
+    cluster_trials ssh swarm 1+1 scheduled-backup new-credentials lost-managers pool-with-own-host delete
     cluster_trials hetzner swarm 3+2 docker-upgrade-kills patches inherited-labels full-disk
     cluster_trials ssh kubernetes 1+1 doctor add-ons only-ssh dead-webhook delete
     cluster_trials ssh swarm 1+1 max-age doctor delete

@@ -7,7 +7,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use api::last_backup::cluster_in;
 use api::proto as pb;
 use raft::Replica;
-use tokio::sync::watch;
 
 use crate::managers::backup::{self, Schedule};
 use crate::managers::config::Config;
@@ -22,8 +21,6 @@ pub(crate) struct About {
     started_ms: u64,
     replica: Replica,
     metrics: Metrics,
-    /// See [`crate::cluster_backup::check_periodically`].
-    pub(crate) backup_error: watch::Sender<String>,
 }
 
 impl About {
@@ -38,7 +35,6 @@ impl About {
             started_ms,
             replica,
             metrics,
-            backup_error: watch::Sender::default(),
         }
     }
 
@@ -73,7 +69,6 @@ impl About {
             log_applied: self.replica.published().index.0,
             log_snapshot: log.snapshot,
             backup_key: self.backup_key_status().to_owned(),
-            backup_error: self.backup_error.borrow().clone(),
         }
     }
 

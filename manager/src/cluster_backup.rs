@@ -1,26 +1,16 @@
 //! What the managers know about the backups of a `cluster`.
 //!
-//! A backup needs root, so a socket-activated service on each control-plane machine takes it. That service records a verified backup in
-//! a variable, from which every leader computes the same schedule.
+//! A backup needs root, so the agent on a control-plane machine takes it. A verified backup is recorded in a variable, from which every
+//! leader computes the same schedule.
 
 use std::time::Duration;
 
-use api::last_backup::{CHECK_REQUEST, LastBackup, cluster_in, location};
-use model::objects::cluster::{BackupLocation, Backups};
+use api::last_backup::{LastBackup, cluster_in, location};
+use model::objects::cluster::{BackupLocation, Backups, Cluster};
 use model::rollout::Phase;
-use model::{GroupState, State};
-use raft::{Replica, Role};
-use serde::de::{DeserializeOwned, IgnoredAny};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::watch;
+use model::{GroupState, InstanceRef, NodeId, State};
 
-const SOCKET: &str = "/run/infrakit-backup.sock";
-/// Longer than the service's `RuntimeMaxSec`.
-const TIMEOUT: Duration = Duration::from_secs(3700);
-const MAX_OUTPUT_BYTES: u64 = 16 << 10;
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
-/// The time before a manager's first check, and after one that has failed or was not needed.
-const CHECK_DELAY: Duration = Duration::from_secs(20);
 
 /// Whether the backups are lost with the control-plane machines. Only a machine can tell that of a directory.
 pub(crate) fn are_local(spec: &Backups, state: &State) -> bool {
@@ -39,51 +29,25 @@ pub(crate) fn holds_rollout(state: &State, group: &GroupState) -> bool {
         && LastBackup::of(state).is_none_or(|it| it.revision < group.target.0 || it.is_missing())
 }
 
-/// Runs on every manager. Each machine keeps its own local backups current, and the leader checks any other storage.
-pub(crate) async fn check_periodically(replica: Replica, error: watch::Sender<String>) {
-    let mut pause = CHECK_DELAY;
-    loop {
-        tokio::time::sleep(pause).await;
-        pause = CHECK_DELAY;
-        let Some(spec) = backups_to_check(&replica) else {
-            error.send_replace(String::new());
-            continue;
-        };
-        let result = call::<IgnoredAny>(CHECK_REQUEST).await;
-        match &result {
-            Ok(_) => pause = MAX_CHECK_INTERVAL.min(Duration::from_millis(spec.interval.0 / 2)),
-            Err(why) => tracing::warn!(%why, "the check of the cluster's backups has failed"),
-        }
-        error.send_replace(result.err().unwrap_or_default());
-    }
+/// Whether the manager `node` runs on this member.
+pub(crate) fn runs_on(state: &State, node: NodeId, member: &InstanceRef) -> bool {
+    state
+        .managers
+        .get(&node)
+        .and_then(|manager| manager.instance.as_ref())
+        .is_some_and(|it| it.may_be(member))
 }
 
-fn backups_to_check(replica: &Replica) -> Option<Backups> {
-    let state = replica.published().state;
-    // The temporary manager of a creation runs on no member.
-    state.managers.get(&replica.identity().node)?.instance.as_ref()?;
-    let spec = cluster_in(&state)?.1.backups?;
-    let is_leader = matches!(replica.metrics().role, Role::Leader { .. });
-    (is_leader || are_local(&spec, &state)).then_some(spec)
-}
-
-/// Has this machine's service take a backup, and waits for its end.
-pub async fn request() -> Result<LastBackup, String> {
-    call(b"").await
-}
-
-async fn call<T: DeserializeOwned>(request: &[u8]) -> Result<T, String> {
-    let exchange = async {
-        let mut socket = tokio::net::UnixStream::connect(SOCKET).await?;
-        socket.write_all(request).await?;
-        socket.shutdown().await?;
-        let mut output = Vec::new();
-        socket.take(MAX_OUTPUT_BYTES).read_to_end(&mut output).await?;
-        Ok::<_, std::io::Error>(output)
-    };
-    let output = tokio::time::timeout(TIMEOUT, exchange).await.map_err(|_| "it timed out after an hour")?;
-    let output = output.map_err(|it| format!("cannot reach infrakit-backup.socket: {it}"))?;
-    serde_json::from_slice(&output).unwrap_or_else(|_| {
-        Err("its process exited without a result; see `journalctl -u 'infrakit-backup@*'`".to_owned())
-    })
+/// How often the member's agent checks the backups. Each machine keeps its own local backups current, and the leader's machine checks
+/// any other storage.
+pub(crate) fn check_interval(
+    state: &State,
+    cluster: &Cluster,
+    leader: NodeId,
+    member: &InstanceRef,
+) -> Option<Duration> {
+    let spec = cluster.backups.as_ref()?;
+    let mut managers = state.managers.keys().filter(|node| **node == leader || are_local(spec, state));
+    let interval = MAX_CHECK_INTERVAL.min(Duration::from_millis(spec.interval.0 / 2));
+    managers.any(|node| runs_on(state, *node, member)).then_some(interval)
 }

@@ -9,7 +9,7 @@ mod boot;
 mod budget;
 mod call_gate;
 mod clock;
-pub mod cluster_backup;
+mod cluster_backup;
 pub mod cluster_file;
 mod controllers;
 mod daemon;

@@ -1,5 +1,6 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
+mod agent_backups;
 mod agent_requests;
 pub(crate) mod agent_steps;
 mod autoscaling;
@@ -10,6 +11,7 @@ mod call;
 mod cluster_provider;
 mod creation;
 mod deferred;
+mod hosts;
 mod inspect;
 mod joining;
 mod listing;
@@ -242,6 +244,7 @@ impl Plugins {
         if !known.hello.serves(interface::INSTANCE, plugin.subtype()) {
             return Err(not_reached(known.hello.lacks(interface::INSTANCE, plugin.subtype())));
         }
+        self.check_hosts(plugin, &known.hello).map_err(|error| not_reached(error.message))?;
         let mut lister = self.listers().get(plugin).cloned().unwrap_or_default();
         let listed = lister.list(&known.client, &known.hello, plugin.subtype()).await;
         let listed = listed.map(|(items, zones)| (lister.redacted.update(items, self.redactor()), zones));
@@ -527,7 +530,7 @@ impl World for Plugins {
     }
 
     async fn back_up(&self) -> Result<(), String> {
-        crate::cluster_backup::request().await.map(drop).map_err(|why| self.redact(&why))
+        self.back_up_by_agent().await
     }
 
     async fn can_suspend(&self, plugin: &PluginName) -> Result<(), spi::Error> {

@@ -401,7 +401,7 @@ pub trait World: Send + Sync + 'static {
 
     /// Takes a backup of the `cluster`.
     fn back_up(&self) -> impl Future<Output = Result<(), String>> + Send {
-        async { Err("there is no backup service".to_owned()) }
+        async { Err("no agent can take it".to_owned()) }
     }
 
     /// Checks that instances of this plugin can be stopped and started again.

@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 
 use kit::boot::{WRITE_FILE, named_step};
-use spi::boot::{Architecture, BootData, FILES_DIR, ManagerSetup};
+use spi::boot::{Architecture, BootData, ENVIRONMENT_FILE, ManagerSetup};
 use template::shell_quote;
 
 const SCRIPT: &str = include_str!("manager.sh");
 const MANAGER_UNIT: &str = include_str!("../../../deploy/systemd/infrakit.service");
 const PLUGINS_UNIT: &str = include_str!("../../../deploy/systemd/infrakit-plugins.service");
-const UNITS: [(&str, &str); 4] = [
+pub(crate) const UNITS_DIR: &str = "/lib/systemd/system";
+pub(crate) const UNITS: [(&str, &str); 3] = [
     ("infrakit.service", MANAGER_UNIT),
     ("infrakit-plugins.service", PLUGINS_UNIT),
-    ("infrakit-backup.socket", include_str!("infrakit-backup.socket")),
     ("infrakit-backup@.service", include_str!("infrakit-backup@.service")),
 ];
-const ENVIRONMENT_FILE: &str = "/etc/infrakit/plugins.env";
 
 pub const PLUGINS_DIR: &str = "/run/infrakit/plugins";
 pub const SOCKET: &str = "/var/lib/infrakit/manager.sock";
@@ -37,18 +36,8 @@ fn unit_word(text: &str) -> String {
     format!("\"{}\"", escaped.collect::<String>())
 }
 
-/// One entry of a systemd `EnvironmentFile`.
-fn assignment((name, value): (&String, &String)) -> String {
-    format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\""))
-}
-
-fn put(path: &str, text: &str, mode: &str) -> String {
-    format!("put {} {} {mode}\n", shell_quote(path), shell_quote(text))
-}
-
-/// A call of the shell function `put PATH TEXT MODE` for each systemd unit.
-pub fn put_units() -> String {
-    UNITS.map(|(name, text)| put(&format!("/lib/systemd/system/{name}"), text, "644")).concat()
+fn put(path: &str, text: &str, mode: u32) -> String {
+    format!("put {} {} {mode:o}\n", shell_quote(path), shell_quote(text))
 }
 
 pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
@@ -58,17 +47,9 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
     let drop_in = format!(
         "[Service]\nEnvironmentFile={ENVIRONMENT_FILE}\nExecStart=\nExecStart=/usr/bin/infrakit plugin start {arguments}\n"
     );
-    let mut files = vec![
-        put_units(),
-        put("/etc/systemd/system/infrakit-plugins.service.d/boot.conf", &drop_in, "644"),
-        put(ENVIRONMENT_FILE, &String::from_iter(setup.environment.iter().map(assignment)), "600"),
-    ];
-    files.extend(
-        setup
-            .files
-            .iter()
-            .map(|(name, text)| put(&format!("{FILES_DIR}/{name}"), &file_content(text), "640")),
-    );
+    let mut files = Vec::from(UNITS.map(|(name, text)| put(&format!("{UNITS_DIR}/{name}"), text, 0o644)));
+    files.push(put("/etc/systemd/system/infrakit-plugins.service.d/boot.conf", &drop_in, 0o644));
+    files.extend(setup.plugin_files().iter().map(|(path, text, mode)| put(path, text, *mode)));
 
     let own_architecture = Architecture::named(std::env::consts::ARCH);
     let others = Architecture::ALL.iter().filter(|it| Some(**it) != own_architecture);
@@ -92,27 +73,6 @@ pub(super) fn end_founding() -> String {
     let script =
         format!("socket={SOCKET} variable={}\n{}", model::boot::FOUNDING, include_str!("end_founding.sh"));
     named_step("let the other machines join", &script)
-}
-
-/// The script that gives an installed manager's plugins new values, and waits until they serve again.
-pub fn update_script(variables: &BTreeMap<String, String>, files: &BTreeMap<String, String>) -> String {
-    let put = |(name, text): (&String, &String)| {
-        let path = shell_quote(&format!("{FILES_DIR}/{name}"));
-        let text = shell_quote(&file_content(text));
-        format!("put {path} {text}\n")
-    };
-    // The last assignment of a variable counts.
-    let assignments = shell_quote(&String::from_iter(variables.iter().map(assignment)));
-    let files = String::from_iter(files.iter().map(put));
-    format!(
-        "write_files() {{\n{files}printf %s {assignments} >>{ENVIRONMENT_FILE}\n}}\n{WRITE_FILE}{}",
-        include_str!("update.sh")
-    )
-}
-
-/// A secret is stored without its last line ending, and OpenSSH refuses a key that lacks it.
-pub fn file_content(text: &str) -> String {
-    if text.contains('\n') && !text.ends_with('\n') { format!("{text}\n") } else { text.to_owned() }
 }
 
 #[cfg(test)]

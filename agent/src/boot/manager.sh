@@ -103,8 +103,7 @@ $([ -z "$is_first" ] || cat seed.yaml)
 [ "$token" != restore ] || restore_state
 sync
 echo "$host:7701" >step-own-manager
-# This also reloads the other units.
-systemctl -q enable --now infrakit-backup.socket
+systemctl daemon-reload
 systemctl stop infrakit infrakit-plugins
 for it in $plugins; do rm -f "/run/infrakit/plugins/$it"; done
 # A manager must not join without its plugins, because it may become the leader.

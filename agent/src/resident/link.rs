@@ -18,6 +18,8 @@ struct Connection {
 
 #[derive(Default)]
 pub(super) struct Link {
+    /// The address that the next call uses instead of the known ones. The handshake shows whether it is a manager of this cluster.
+    pub(super) guess: Option<String>,
     connection: Option<Connection>,
     token_index: usize,
     pause: Duration,
@@ -52,7 +54,8 @@ impl Link {
         }
         let tokens = &known.credential.tokens;
         let token = tokens.get(self.token_index % tokens.len().max(1)).cloned().unwrap_or_default();
-        let client = self.client(&known.managers, &token)?;
+        let managers = self.guess.take().map_or_else(|| known.managers.clone(), |it| vec![it]);
+        let client = self.client(&managers, &token)?;
         let report = pb::AgentReport { subject: known.credential.subject.clone(), token, ..report };
         Ok(client.call(async |it| it.agents().sync(report.clone()).await).await?)
     }

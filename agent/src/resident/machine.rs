@@ -180,10 +180,11 @@ impl Machine {
             steps.iter().any(|step| step.path == path && previous.iter().flatten().any(|it| it == step))
         };
         if let Some(at) = failures.iter().position(|(path, _)| !is_old(path)) {
-            if let Some(previous) = &previous {
-                for (_, error) in self.converge(previous).await {
-                    console::warn(&format!("cannot roll back completely: {}", error.with_cause()));
-                }
+            // A machine without earlier steps keeps the new ones that have worked.
+            let has_worked = |step: &&Step| failures.iter().all(|(path, _)| *path != step.path);
+            let fallback = previous.unwrap_or_else(|| steps.iter().filter(has_worked).cloned().collect());
+            for (_, error) in self.converge(&fallback).await {
+                console::warn(&format!("cannot roll back completely: {}", error.with_cause()));
             }
             return Err(failures.swap_remove(at).1);
         }

@@ -24,7 +24,7 @@ const LOG: &str = "step-agent-log";
 const FAILURE_LOG: &str = "step-agent-failure-log";
 
 /// The error has the last line that the script has printed.
-pub(super) async fn run_script(script: &str) -> io::Result<()> {
+pub(crate) async fn run_script(script: &str) -> io::Result<()> {
     if script.is_empty() {
         return Ok(());
     }

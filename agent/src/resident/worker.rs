@@ -91,6 +91,7 @@ impl<'a> Worker<'a> {
             components: self.components.digest(),
             update: self.components.update().or(prepared),
             system: self.system.as_ref().map(System::report),
+            backup: self.status.borrow().backup.clone(),
             ..Default::default()
         };
         self.status.send_if_modified(|it| std::mem::replace(it, report.clone()) != report);

@@ -28,6 +28,8 @@ enum Action {
     Apply,
     /// Remove everything that steps have added
     Undo,
+    /// Replace the program of this machine's manager by this one
+    Upgrade,
 }
 
 pub(crate) async fn run(args: AgentArgs) -> Result<u8, Failure> {
@@ -41,6 +43,7 @@ pub(crate) async fn run(args: AgentArgs) -> Result<u8, Failure> {
         Action::Connect => resident::connect(&args.state_dir, &input()?).await?,
         Action::Apply => resident::apply(&args.state_dir, &input()?).await?,
         Action::Undo => resident::undo(&args.state_dir).await?,
+        Action::Upgrade => agent::upgrade::run().await?,
     }
     Ok(0)
 }

@@ -77,9 +77,9 @@ pub(crate) enum ClusterVerb {
     /// Take a backup on this control-plane machine; systemd starts this command
     #[command(hide = true)]
     TakeBackup {
-        /// Run the backup through its systemd socket unit
-        #[arg(long)]
-        through_socket: bool,
+        /// With `check`, compare the storage with the last backup, and take only a local backup that is due
+        #[arg(value_parser = ["take", "check"])]
+        request: String,
     },
     /// Delete a cluster with its machines and its network
     ///
@@ -111,9 +111,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Recover(args) => Box::pin(lifecycle::recover(args, global)).await,
         ClusterVerb::Upgrade(args) => Box::pin(lifecycle::upgrade(args, global)).await,
         ClusterVerb::Drill(args) => return Box::pin(drill::run(args, global)).await,
-        ClusterVerb::TakeBackup { through_socket } => {
-            Box::pin(super::cluster_backup::take(through_socket)).await
-        }
+        ClusterVerb::TakeBackup { request } => Box::pin(super::cluster_backup::take(&request)).await,
         ClusterVerb::Delete(args) => Box::pin(lifecycle::delete(args, global)).await,
         ClusterVerb::Refresh { name } => login::refresh(&name).await,
     }

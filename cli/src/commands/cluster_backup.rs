@@ -1,5 +1,6 @@
 //! `infrakit cluster take-backup`.
 
+use agent::backup::{Request, serve};
 use cluster_backup::Error;
 use cluster_backup::archive::Chunks;
 use serde_json::json;
@@ -7,12 +8,10 @@ use serde_json::json;
 use crate::output;
 use crate::report::Failure;
 
-/// Prints the result as JSON. With `through_socket`, it asks the service for a backup as the leader does.
-pub(super) async fn take(through_socket: bool) -> Result<(), Failure> {
-    let result = match through_socket {
-        true => manager::cluster_backup::request().await.map(Some),
-        false => agent::backup::serve(etcd_snapshot).await.map_err(|error| in_one_line(error.into())),
-    };
+/// Prints the result as JSON.
+pub(super) async fn take(request: &str) -> Result<(), Failure> {
+    let request = if request == "check" { Request::Check } else { Request::Take };
+    let result = serve(request, etcd_snapshot).await.map_err(|error| in_one_line(error.into()));
     output::raw(json!(result).to_string().as_bytes())
 }
 

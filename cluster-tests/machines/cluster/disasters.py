@@ -330,7 +330,7 @@ def large_backup(cluster, megabytes=1000):
     with LAPTOP.running(*command(cluster, "backup")) as process:
         until("the upload has begun", storage.unfinished, interval=0.1)
         time.sleep(1)
-        on(server, "pkill -KILL -f 'take-backup$'")
+        on(server, "pkill -KILL -f 'take-backup take$'")
         process.output(succeeds=False)
     check(storage.names() == names, "the killed upload has left an object")
 
@@ -339,7 +339,7 @@ def large_backup(cluster, megabytes=1000):
         return sum(map(int, re.findall(rf"{field}:\s+(\d+)", status)))
 
     peaks, began, before = [], time.monotonic(), kibibytes("^/usr/bin/infrakit", "RssAnon")
-    with repeating(lambda: peaks.append((kibibytes("take-backup$", "VmHWM"), kibibytes("^/usr/bin/infrakit", "RssAnon") - before)), 0.3):
+    with repeating(lambda: peaks.append((kibibytes("take-backup take$", "VmHWM"), kibibytes("^/usr/bin/infrakit", "RssAnon") - before)), 0.3):
         size = back_up(cluster)["bytes"]
     check(not storage.unfinished(), "the parts of the killed upload remain")
     own, total = (max(it) / 1024 for it in zip(*peaks, strict=True))

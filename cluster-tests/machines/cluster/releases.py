@@ -7,9 +7,10 @@ from contextlib import contextmanager
 
 import data_events
 import host_keys
+from agent_duties import scheduled_backup
 from in_place import in_place
 from laptops import LAPTOP
-from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL
+from subject import ACCOUNT, CONTROL_PLANE, ORDERS, POOL, on
 from support import check, run, say, until
 from topology import STATE
 
@@ -59,6 +60,11 @@ def from_release(cluster, program):
         confirm_host_keys(cluster)
     with cluster.undisturbed() as answers:
         LAPTOP.show("infrakit", "cluster", "upgrade", cluster.file, "--yes")
+    scheduled_backup(cluster)
+    if not cluster.is_kubernetes:
+        script = "grep -q has_wrong_address /etc/docker/infrakit-reconnect.sh && systemctl is-enabled infrakit-reconnect"
+        script += " && systemctl is-active infrakit-reconnect"
+        until("the worker has this release's reconnection", lambda: on(cluster.servers(POOL)[0], script), 30)
     for role in (ORDERS, data_events.CERTIFICATES):
         data_events.until_reported(cluster, role)
     cluster.apply(cluster.read())

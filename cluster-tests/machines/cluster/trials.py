@@ -9,6 +9,7 @@ import inspect
 import re
 import sys
 
+import agent_duties
 import bad_changes
 import boot_failures
 import disasters
@@ -48,7 +49,7 @@ ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, 
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
 ALL += [host_keys, no_secrets, in_place, kubernetes_in_place, kubernetes_by_hand, patch_releases, mesh]
-ALL += [*swarm_updates.TRIALS, *swarm_care.TRIALS]
+ALL += [*swarm_updates.TRIALS, *swarm_care.TRIALS, *agent_duties.TRIALS]
 # These begin with a healthy cluster, and need one without a database.
 FAILURES = [*failures.TRIALS, *swarm_failures.TRIALS, *kubernetes_failures.TRIALS, *boot_failures.TRIALS, *bad_changes.TRIALS]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL + FAILURES}

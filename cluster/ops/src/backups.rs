@@ -5,6 +5,7 @@ pub(crate) mod local_backup;
 
 use std::time::Duration;
 
+use agent::backup::{Request, parse_result};
 use api::Client;
 use api::last_backup::LastBackup;
 use blueprint::Cluster;
@@ -23,6 +24,9 @@ use catalog::Catalog;
 
 /// After this, the provider is asked for the control-plane machines instead of the managers.
 const MANAGERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// An upgrade and a restore first back up a control plane that may still run that release.
+const TAKE_ON_0_5_0: &str =
+    "[ ! -S /run/infrakit-backup.sock ] || exec /usr/bin/infrakit cluster take-backup --through-socket";
 
 /// The storage in `Backups.To`.
 pub(crate) fn store_of(file: &ClusterFile) -> Result<Store, Failure> {
@@ -52,9 +56,9 @@ pub(crate) async fn can_be_taken(applied: &Cluster, client: &Client) -> Result<b
 }
 
 pub(crate) async fn take_on(manager: &Remote) -> Result<LastBackup, Failure> {
-    let output = manager.run("/usr/bin/infrakit cluster take-backup --through-socket").await?;
-    let result: Result<LastBackup, String> =
-        serde_json::from_str(output.lines().last().unwrap_or_default()).unwrap_or(Err(output));
+    let output = manager.run(&format!("{TAKE_ON_0_5_0}\n{}", Request::Take.script())).await?;
+    let result =
+        parse_result(&output).and_then(|taken| taken.ok_or_else(|| "no backup was taken".to_owned()));
     result.map_err(|why| {
         Failure::new("the backup failed").cause(why).remedy("correct the cause, and run the command again")
     })

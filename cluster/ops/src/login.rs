@@ -5,6 +5,7 @@ pub(crate) mod session;
 pub mod shell;
 pub mod trust;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use blueprint::{CLUSTER_TAG, FIREWALL};
@@ -18,11 +19,16 @@ use spi::{Call, Class, Instances, Reconfigure};
 use crate::access::credentials;
 use crate::access::home::{self, Record};
 use crate::failure::Failure;
+use crate::managers::feature_level;
+use crate::managers::requests::request_id;
 use crate::provider::account::{Account, Asset, POLL_INTERVAL};
 use crate::spec::file::ClusterFile;
 use crate::spec::host_firewall;
 use crate::spec::update::{client_of, stored, warn_of_lost_sources};
 use crate::{console, exit};
+
+/// An agent waits 30 s for the plugins that it has restarted.
+const AGENTS_TIMEOUT: Duration = Duration::from_secs(35);
 use session::Session;
 
 const FIREWALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -149,6 +155,7 @@ async fn check_may_write(file: &ClusterFile, account: &Account, machines: &[Asse
 pub async fn update_credentials(mut file: ClusterFile, host: Option<&str>) -> Result<(), Failure> {
     let client = client_of(&file.name, host).await?;
     let (applied, _) = stored(&client, &file.name).await?;
+    feature_level::require_for_clusters(&client).await?;
     // With the credentials of another account, the managers would take every machine for lost.
     let id = client.status().await?.cluster;
     let account = Account::open(&file).await?;
@@ -163,16 +170,27 @@ pub async fn update_credentials(mut file: ClusterFile, host: Option<&str>) -> Re
     let bucket = applied.cluster.backups.as_ref().filter(|it| matches!(it.to, BackupLocation::Bucket { .. }));
     if let Some(backups) = bucket.filter(|_| credentials::access_key().is_ok()) {
         credentials::check_storage(&file.name, Some(backups)).await?;
-        credentials::store_access_key(&client, Some(backups)).await?;
     }
     // Only `apply` checks a changed list of hosts.
     file.cluster.resolved = applied.cluster.resolved;
     file.plugin.files = applied.plugin.files;
-    let missed = file.credentials()?.distribute(&file, &client).await?;
-    if !missed.is_empty() {
-        return Err(Failure::new("cannot update the provider credentials on some managers")
-            .cause(missed.join("\n"))
-            .remedy("run the command again, or replace those machines"));
+    // The agents deliver every new value immediately, so half of an access key must never be stored.
+    let of_provider = file.credentials()?.secrets().into_iter().map(|(name, it)| (name, it.into_bytes()));
+    let values = of_provider.chain(credentials::secrets_for(bucket)).collect();
+    let request = api::proto::SetSecretsRequest { request_id: request_id(), values };
+    client.call(async |it| it.secrets().set_all(request.clone()).await).await?;
+    let request = api::proto::AwaitAgentsRequest { group: file.control_plane() };
+    let began = Instant::now();
+    loop {
+        let reasons = client.call(async |it| it.agents().await_steps(request.clone()).await).await?.reasons;
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        if began.elapsed() > AGENTS_TIMEOUT {
+            let reasons = BTreeSet::from_iter(reasons.iter().map(|(id, why)| format!("{id}: {why}")));
+            return Err(Failure::new("the credentials are stored, but some managers do not use them yet")
+                .cause(Vec::from_iter(reasons).join("\n"))
+                .remedy("their agents keep trying; run the command again to check them, or replace those machines"));
+        }
     }
-    Ok(())
 }

@@ -10,7 +10,6 @@ pub(crate) mod local_manifests;
 mod node_settings;
 pub mod offers;
 pub mod origin;
-mod pending;
 pub mod resolve;
 pub mod settings;
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use api::proto::{ComponentUpdate, OperatingSystem};
-use model::InstanceRef;
+use api::proto::{BackupReport, ComponentUpdate, OperatingSystem};
+use model::{InstanceRef, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -28,6 +28,7 @@ pub(crate) struct AgentReport {
     pub(crate) update: ComponentUpdate,
     pub(crate) network_failure: String,
     pub(crate) system: Option<OperatingSystem>,
+    pub(crate) backup: BackupReport,
 }
 
 /// The IDs of the disruptive work that an agent may do. Each counts only while the member's mark in the state has the same ID.
@@ -38,10 +39,13 @@ pub(crate) struct Permits {
     pub(crate) reboot: Option<(u64, Instant)>,
     /// This disrupts nothing, and has no mark.
     pub(crate) patch: u64,
+    /// Nor has this.
+    pub(crate) backup: u64,
 }
 
 #[derive(Default)]
 struct Term {
+    leader: Option<NodeId>,
     began: Option<Instant>,
     swept: Option<Instant>,
     reports: BTreeMap<InstanceRef, (Instant, AgentReport)>,
@@ -60,8 +64,13 @@ pub(crate) struct AgentReports {
 }
 
 impl AgentReports {
-    pub(crate) fn begin_term(&self) {
-        *self.term.lock() = Term { began: Some(Instant::now()), ..Term::default() };
+    pub(crate) fn begin_term(&self, leader: NodeId) {
+        *self.term.lock() = Term { leader: Some(leader), began: Some(Instant::now()), ..Term::default() };
+    }
+
+    /// This manager, once it has led.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.term.lock().leader
     }
 
     pub(crate) fn insert(&self, member: &InstanceRef, report: AgentReport) {

@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 
 use super::parts::Parts;
 use crate::clock::Clock;
-use crate::cluster_backup;
 use crate::controllers;
 use crate::controllers::Assessments;
 use crate::managers::config::Config;
@@ -59,7 +58,6 @@ pub(super) fn spawn(
     if let Some(schedule) = config.backups.clone() {
         tasks.spawn_boxed(backup::keep(schedule, replica.clone(), clock.clone(), metrics.clone()));
     }
-    tasks.spawn_boxed(cluster_backup::check_periodically(replica.clone(), parts.about.backup_error.clone()));
     if config.serves_tools {
         let plugins = Directory::new(&config.plugins_dir).with_deadline(config.plugin_deadline);
         tasks.spawn_boxed(tools::keep(replica.clone(), config.local_socket(), plugins));
@@ -127,7 +125,7 @@ impl Drop for Observations {
 async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Command>) {
     let Parts { replica, clock, world, assessments, gate, members, me, .. } = parts;
     let _observations = Observations(world.clone(), assessments.clone());
-    world.agents.begin_term();
+    world.agents.begin_term(replica.identity().node);
     if let Some(command) = bootstrap {
         bootstrap::propose_until_done(&replica, &command).await;
     }

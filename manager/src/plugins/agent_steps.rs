@@ -1,5 +1,6 @@
 //! The steps of a template, and the part that a member's agent has in an update in place.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use model::problem::excerpt;
 use model::remediation::Effect;
 use model::state::TemplateRecord;
 use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, Revision, State};
-use spi::boot::{BootService, without_live_settings};
+use spi::boot::{BootService, ManagerSetup, without_live_settings};
 use spi::{Class, Error, Finding, Flavors, interface};
 
 use super::{Plugins, no_flavor};
@@ -18,6 +19,7 @@ use crate::agents::step_cache::Steps;
 pub(super) const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An assignment waits no longer for the scripts of its upkeep.
 const UPKEEP_TIMEOUT: Duration = Duration::from_secs(2);
+const NOT_APPLIED: &str = "its agent has not applied the change yet";
 const SILENT_AGENT_REMEDY: &str = "check `systemctl status infrakit-agent` on the machine; `infrakit cluster upgrade FILE` installs or repairs the agents of a cluster";
 
 pub(super) fn silent_agent() -> String {
@@ -57,6 +59,7 @@ impl Plugins {
         let fetch = async {
             let settings = BootService::of(&properties)?.unwrap_or_default();
             let mut list = settings.steps(&flavor.properties);
+            list.extend(settings.manager.iter().flat_map(ManagerSetup::steps));
             let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             list.extend(session.client.flavors(flavor.plugin.subtype()).steps(&properties).await?);
             Ok::<_, Error>(Arc::new(Steps::new(list, settings.environment)))
@@ -159,11 +162,35 @@ impl Plugins {
                     self.agents.set_failed_update(&member, true);
                     return Err(Error::new(Class::Conflict, report.failure));
                 }
-                Some(_) => "its agent has not applied the change yet".to_owned(),
+                Some(_) => NOT_APPLIED.to_owned(),
                 None => silent_agent(),
             };
             if tokio::time::timeout_at(deadline, changed).await.is_err() {
                 return Err(Error::new(Class::Unavailable, why));
+            }
+        }
+    }
+
+    /// Waits for the agents of the group's ready members. Returns why each of the remaining members lacks its steps.
+    pub(crate) async fn await_agents(&self, group: &GroupState) -> BTreeMap<String, String> {
+        let deadline = tokio::time::Instant::now() + AGENT_TIMEOUT;
+        loop {
+            let changed = self.agents.changed.notified();
+            let mut reasons = BTreeMap::new();
+            for member in group.members() {
+                let Some(occupant) = group.occupied(member).filter(|it| it.is_ready()) else { continue };
+                let flavor = &group.template_of(occupant.template).template.flavor;
+                let why = match (self.steps_of(flavor).await, self.agents.get(member)) {
+                    (Ok(steps), Some(report)) if report.applied == steps.digest => continue,
+                    (Ok(steps), Some(report)) if report.failed == steps.digest => report.failure,
+                    (Ok(_), Some(_)) => NOT_APPLIED.to_owned(),
+                    (Ok(_), None) => silent_agent(),
+                    (Err(error), _) => error.message_from(&flavor.plugin),
+                };
+                reasons.insert(member.id.to_string(), why);
+            }
+            if reasons.is_empty() || tokio::time::timeout_at(deadline, changed).await.is_err() {
+                return reasons;
             }
         }
     }
@@ -206,6 +233,11 @@ impl Plugins {
             let failure = [report.failure, report.network_failure].into_iter().find(|it| !it.is_empty())?;
             let remedy = "correct the setting or the machine; the agent tries again every five minutes";
             Some(Finding::bad(format!("member {}: {failure}", member.id), remedy))
+        }));
+        findings.extend(members.iter().filter_map(|member| {
+            let failure = Some(self.agents.get(member)?.backup.check_failure).filter(|it| !it.is_empty())?;
+            let what = format!("the backup service on member {} fails: {failure}", member.id);
+            Some(Finding::bad(what, "correct the cause; the agent tries again by itself"))
         }));
         findings
     }

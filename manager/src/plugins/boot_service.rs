@@ -1,12 +1,14 @@
 //! Stores a prepared boot script in the replicated state, and gives the instance plugin a stub that fetches it.
 
+use std::path::Path;
+
 use api::{Fingerprint, JoinToken};
 use model::access::Secret;
 use model::boot::BootChange;
 use model::objects::cluster::{Cluster, MESH_SECRET, is_cluster};
 use model::secret::SecretName;
 use model::{Change, GroupId, State, Template};
-use spi::boot::{BootData, BootService};
+use spi::boot::{BootData, BootService, ENVIRONMENT_FILE, FILES_DIR};
 use spi::{Class, Error, InstanceSpec};
 
 use super::Plugins;
@@ -68,6 +70,10 @@ impl Plugins {
         let seat = seat_of(work)?;
         if has_agent(&state, &work.group, &template.flavor) {
             data.steps = self.steps_of(&template.flavor).await?.list.clone();
+            // The boot step that installs the manager writes its files, because it also creates their owner.
+            data.steps.retain(|step| {
+                step.path != ENVIRONMENT_FILE && !Path::new(&step.path).starts_with(FILES_DIR)
+            });
             let subject = AgentSubject::for_new_machine(&seat, state.time + token_lifetime(work));
             data.agent = Some(subject.credential(&state));
             data.has_mesh =

@@ -39,6 +39,7 @@ impl Plugins {
         }
         let (plugin, spec) = (&instances.client.instances(part.plugin.subtype()), &spec);
         let begin = |call: Call| async move {
+            self.check_hosts(&part.plugin, &instances.hello)?;
             if queued.elapsed() > LONG_QUEUE && self.is_unwanted(work) {
                 return Err(Error::internal("the instance is no longer needed; nothing was created"));
             }

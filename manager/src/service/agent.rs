@@ -19,6 +19,7 @@ use crate::agents::network;
 use crate::agents::reports::AgentReport;
 use crate::agents::step_cache::Steps;
 use crate::agents::subject::AgentSubject;
+use crate::cluster_backup::check_interval;
 use crate::plugins::agent_steps::attempt_of;
 use crate::world::World;
 
@@ -56,6 +57,14 @@ impl Agents for Service {
         })?;
         tracing::info!(%group, %instance, %user, "issued the credential of an agent");
         Ok(Response::new(without_steps(&published, member)))
+    }
+
+    async fn await_steps(&self, request: Request<pb::AwaitAgentsRequest>) -> Answered<pb::OutdatedMembers> {
+        let name = request.into_inner().group;
+        let state = self.read().await?.state;
+        let group = state.group(&GroupId::from(name.as_str())).ok_or_else(|| no_group(&name))?;
+        let reasons = self.world.await_agents(group).await.into_iter().collect();
+        Ok(Response::new(pb::OutdatedMembers { reasons }))
     }
 }
 
@@ -121,6 +130,7 @@ impl Service {
         let failure =
             |text: &str| String::from_iter(self.world.redacted(text).chars().take(MAX_FAILURE_CHARS));
         let update = report.update.clone().unwrap_or_default();
+        let backup = report.backup.clone().unwrap_or_default();
         AgentReport {
             applied: name(&report.applied),
             failed: name(&report.failed),
@@ -134,6 +144,11 @@ impl Service {
                 patch_failure: failure(&it.patch_failure),
                 ..it
             }),
+            backup: pb::BackupReport {
+                order: backup.order,
+                failure: failure(&backup.failure),
+                check_failure: failure(&backup.check_failure),
+            },
         }
     }
 
@@ -150,13 +165,21 @@ impl Service {
         let mut assignment = without_steps(published, member);
         assignment.attempt = attempt_of(group, member);
         assignment.patch = permits.patch;
+        assignment.backup = permits.backup;
         let reboot = mark.restart_ordered.filter(|_| mark.asked == Some(Asked::Restart)).map(|it| it.0);
         assignment.reboot =
             reboot.filter(|id| permits.reboot.is_some_and(|it| it.0 == *id)).unwrap_or_default();
         let mut steps = None;
         if let Some(revision) = template_for(group, member, report, state.lineages.now) {
             let template = &group.template_of(revision).template;
-            let found = self.world.steps_of(&template.flavor).await.map_err(no_steps)?;
+            let found = match self.world.steps_of(&template.flavor).await {
+                // A backup needs no plugin.
+                Err(_) if assignment.backup != 0 => {
+                    assignment.version = format!("backup-{}", assignment.backup);
+                    return Ok((assignment, None));
+                }
+                found => found.map_err(no_steps)?,
+            };
             assignment.environment = found.environment.clone().into_iter().collect();
             if report.version.is_empty() && !report.applied.is_empty() && !mark.is_disrupted() {
                 assignment.upkeep = self.world.upkeep_of(&template.flavor, &found).await;
@@ -167,13 +190,18 @@ impl Service {
                 assignment.set_mode(mode);
             }
             if let Some(cluster) = state.cluster_with([&group.spec.id]) {
-                let list = network::steps(state, &cluster.read(Cluster::read), template, member);
+                let cluster = cluster.read(Cluster::read);
+                let list = network::steps(state, &cluster, template, member);
                 assignment.network = serde_json::json!(list).to_string();
+                let interval = check_interval(state, &cluster, self.replica.identity().node, member);
+                assignment.backup_check_interval_ms = interval.unwrap_or_default().as_millis() as u64;
             }
         }
         let pb::AgentAssignment { tokens, managers, attempt, mode, network, patch, reboot, .. } = &assignment;
         let digests = steps.as_ref().map(|it| (&it.digest, &it.components, &it.environment));
-        let parts = serde_json::json!([tokens, managers, attempt, mode, network, patch, reboot, digests]);
+        let backups = [assignment.backup, assignment.backup_check_interval_ms];
+        let parts =
+            serde_json::json!([tokens, managers, attempt, mode, network, patch, reboot, backups, digests]);
         assignment.version = api::token_id(parts.to_string().as_bytes()).as_str().to_owned();
         Ok((assignment, steps))
     }

@@ -34,6 +34,23 @@ impl Secrets for Service {
         Ok(Response::new(pb::Done {}))
     }
 
+    async fn set_all(&self, request: Request<pb::SetSecretsRequest>) -> Answered<pb::Done> {
+        let by = principal(&request);
+        let request = request.into_inner();
+        let id = api::request_id(&request.request_id)?;
+        let mut secrets = Vec::new();
+        for (text, value) in request.values {
+            let name = name(&text)?;
+            let value = checked_value(&name, value)?;
+            self.refuse_if_owned(&name, Some(&value)).await?;
+            secrets.push((name, value));
+        }
+        if let Some((name, value)) = secrets.pop() {
+            self.propose(id, &by, Change::SetSecret { name, value }.with_secrets(secrets)).await?;
+        }
+        Ok(Response::new(pb::Done {}))
+    }
+
     async fn remove(&self, request: Request<pb::RemoveSecretRequest>) -> Answered<pb::Done> {
         let by = principal(&request);
         self.remove_secret_now(request.into_inner(), &by).await?;

@@ -1,6 +1,7 @@
 //! The flavor property `BootService`. A flavor only has to accept it: the managers read it, and deliver the flavor's boot script.
 
 mod live;
+mod manager;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +13,7 @@ use crate::error::Error;
 use crate::ssh_keys::{AuthorizedKey, KeyError};
 use crate::steps::{Content, Step};
 pub use live::{RUNTIME_PACKAGES, without_live_settings};
+pub use manager::{ENVIRONMENT_FILE, FILES_DIR, ManagerSetup};
 
 /// A tag of a spec for a machine that cannot join yet. No provider stores it. A flavor may then put an empty step with the name
 /// [`DEFERRED_STEP`](types::boot::DEFERRED_STEP) in place of the step that joins. When the machine gets there, the managers repeat
@@ -102,24 +104,6 @@ impl Architecture {
         }
     }
 }
-
-/// The manager that runs on each member.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
-pub struct ManagerSetup {
-    /// Built-in plugins to run in addition to this group's own, `vanilla` and `combo`.
-    pub plugins: BTreeSet<String>,
-    /// Plugin options, with keys of the form `PLUGIN.OPTION`, such as `aws.region`.
-    pub options: BTreeMap<String, String>,
-    /// Environment variables of the plugins, such as `HCLOUD_TOKEN: secret://hcloud`.
-    pub environment: BTreeMap<String, String>,
-    /// Files for the plugins, such as `ssh-key: secret://ssh-key`. They are written to `/etc/infrakit/files`.
-    pub files: BTreeMap<String, String>,
-}
-
-/// The directory on a machine with the files of [`ManagerSetup::files`].
-pub const FILES_DIR: &str = "/etc/infrakit/files";
 
 impl BootService {
     /// Reads and checks the property, wherever it is in a flavor's properties.

@@ -74,6 +74,8 @@ pub const CREATION: &str = "Creation/0.1.0";
 /// Prefixes of the objects of `Listing/0.1.0`.
 pub(crate) const LAG: &str = "lag=";
 pub(crate) const INTERVAL: &str = "interval=";
+/// Begins the object of [`LISTING`] that identifies the plugin's list of hosts.
+pub(crate) const HOSTS: &str = "hosts=";
 /// Prefix of an object of `Fence/0.1.0` that names a type which does not deduplicate, and so has class C.
 pub(crate) const WITHOUT_TOKENS: &str = "without-tokens=";
 /// Prefix of an object of `Fence/0.1.0` in Hello with the listing lag of the plugin.
@@ -97,4 +99,9 @@ pub(crate) fn lists_within(fence: &[String]) -> Option<Millis> {
     }
     let span = fence.iter().find_map(|it| it.strip_prefix(LISTS_WITHIN));
     Some(span.and_then(|span| Millis::parse_go(span).ok()).unwrap_or_default())
+}
+
+/// White space at either end does not count, because a secret is stored without its last line ending.
+pub(crate) fn hosts_object(file: &[u8]) -> String {
+    format!("{HOSTS}{}", blake3::hash(file.trim_ascii()).to_hex())
 }

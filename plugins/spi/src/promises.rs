@@ -46,6 +46,8 @@ pub(crate) struct Powers {
     pub(crate) knows_tokens: bool,
     pub(crate) lists_within: Millis,
     pub(crate) listing_interval: Millis,
+    /// The object of [`LISTING`] for the file that declares the plugin's hosts.
+    pub(crate) hosts: Option<String>,
     pub(crate) without_tokens: Vec<String>,
     pub(crate) data_types: Vec<String>,
     pub(crate) proves_nothing: bool,
@@ -108,6 +110,7 @@ impl Powers {
         let declared = [(LAG, self.lists_within), (INTERVAL, interval)];
         let declared =
             declared.iter().filter(|(_, span)| span.0 > 0).map(|(key, span)| format!("{key}{span}"));
+        let declared = declared.chain(self.hosts.clone());
         objects.extend(
             Some(declared.collect::<Vec<_>>()).filter(|it| !it.is_empty()).map(|it| (LISTING.to_owned(), it)),
         );

@@ -100,6 +100,16 @@ async fn a_failed_step_leaves_the_machine_as_it_was() {
 }
 
 #[tokio::test]
+async fn a_step_that_fails_in_the_first_list_is_undone() {
+    let host = Host::new();
+    let mut rejected = host.text("motd", "bad");
+    rejected.reload = format!("grep -q image {}", host.path("motd"));
+    host.apply(&[rejected, host.text("other", "good")]).await.unwrap_err();
+    assert_eq!(fs::read_to_string(host.path("motd")).unwrap(), "image\n");
+    assert_eq!(fs::read_to_string(host.path("other")).unwrap(), "good");
+}
+
+#[tokio::test]
 async fn a_reload_runs_only_after_a_change_and_until_it_has_succeeded() {
     let host = Host::new();
     let labels = |label: &str| {

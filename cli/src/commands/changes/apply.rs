@@ -69,7 +69,7 @@ pub(super) async fn commit(
     global: &Global,
 ) -> Result<u8, Failure> {
     duration(&wait.timeout)?;
-    let Submission { declared, mut asked, client, mut cluster, plan } = files.read(global).await?;
+    let Submission { declared, mut asked, client, cluster, plan } = files.read(global).await?;
     asked.note = consent.note;
     asked.allow_data_loss = consent.allow_data_loss;
     let mut shown = Vec::new();
@@ -87,15 +87,11 @@ pub(super) async fn commit(
         }
         asked.if_pruned = plan.pruned;
         prune::confirm(&asked, consent.yes).await?;
-        if let Some(update) = &mut cluster {
+        if let Some(update) = &cluster {
             Box::pin(update.prepare(&client, &plan.needs, &mut asked, consent.yes)).await?;
         }
     }
-    let applied = send(&client, &declared, &asked).await;
-    if let Some(update) = &cluster {
-        Box::pin(update.finish(&client, applied.is_ok())).await;
-    }
-    let mut applied = applied?;
+    let mut applied = send(&client, &declared, &asked).await?;
     for object in &mut applied.objects {
         object.warnings.retain(|warning| !shown.contains(warning));
     }

@@ -102,17 +102,13 @@ pub(super) async fn commit(
     }
     request.note = consent.note;
     request.allow_data_loss = consent.allow_data_loss;
-    let mut cluster = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await?;
-    if let Some(update) = &mut cluster {
+    if let Some(update) = Box::pin(ClusterUpdate::in_request(&request, &name, &client)).await? {
         match requests::plan(&client, &request).await {
             // The apply explains why the plan is out of date.
             Err(error) if error.code == api::Code::Conflict => {}
             plan => Box::pin(update.prepare(&client, &plan?.needs, &mut request, consent.yes)).await?,
         }
     }
-    let applied = apply(&client, &request).await;
-    if let Some(update) = &cluster {
-        Box::pin(update.finish(&client, applied.is_ok())).await;
-    }
-    Ok((client, applied?))
+    let applied = apply(&client, &request).await?;
+    Ok((client, applied))
 }

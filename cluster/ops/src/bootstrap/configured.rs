@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use agent::boot::manager::file_content;
 use spi::boot::{FILES_DIR, ManagerSetup};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -42,7 +41,7 @@ impl ConfiguredPlugins {
             tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir().map_err(cannot)?;
         for (name, text) in &setup.files {
             let path = files.path().join(name);
-            std::fs::write(&path, file_content(text)).map_err(cannot)?;
+            std::fs::write(&path, ManagerSetup::file_content(text)).map_err(cannot)?;
             std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(cannot)?;
         }
         let moved = |value: &str| value.replace(FILES_DIR, &files.path().to_string_lossy());

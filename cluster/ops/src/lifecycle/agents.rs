@@ -1,6 +1,7 @@
 //! Installs the agent on the running machines of a cluster, or gives it this release's program and a new credential.
 
 use agent::resident::{MANAGERS, STATE_DIR, install_command};
+use agent::upgrade::PROGRAM;
 use api::{Client, proto as pb};
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt, stream};
@@ -19,8 +20,6 @@ use crate::wording::counted;
 
 /// Each upload holds a copy of the program in memory.
 const MAX_CONCURRENT_UPLOADS: usize = 4;
-/// Where a control-plane machine has the manager's program.
-const INSTALLED_PROGRAM: &str = "/usr/bin/infrakit";
 
 /// Only warns of the machines that it misses, because they keep working, and `infrakit doctor` names them.
 pub(super) async fn install_all(
@@ -64,7 +63,7 @@ async fn install(
 ) -> Result<(), Failure> {
     let own_program = format!("{STATE_DIR}/infrakit");
     let probe = format!(
-        "uname -m; [ ! -e {STATE_DIR}/finished ] || echo finished; sha256sum {own_program} {INSTALLED_PROGRAM} 2>/dev/null || :"
+        "uname -m; [ ! -e {STATE_DIR}/finished ] || echo finished; sha256sum {own_program} {PROGRAM} 2>/dev/null || :"
     );
     let probe = remote.run(&probe).await?;
     if !probe.lines().any(|line| line == "finished") {
@@ -78,8 +77,8 @@ async fn install(
     let mut script = format!(
         "set -eu\nexport INFRAKIT_BOOT_DIR={STATE_DIR}\nsystemctl stop infrakit-agent 2>/dev/null || :\n"
     );
-    if has_program(INSTALLED_PROGRAM) && !has_program(&own_program) {
-        script += &format!("ln -sf {INSTALLED_PROGRAM} {own_program}\n");
+    if has_program(PROGRAM) && !has_program(&own_program) {
+        script += &format!("ln -sf {PROGRAM} {own_program}\n");
     } else if !has_program(&own_program) {
         remote.upload(program, &own_program).await?;
     }

@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use agent::boot::manager::put_units;
+use agent::upgrade::{PROBE, PROGRAM};
 use api::{Client, proto as pb};
 use data_encoding::HEXLOWER;
-use kit::boot::WRITE_FILE;
 use semver::Version;
 use sha2::{Digest, Sha256};
 use spi::boot::Architecture;
@@ -16,7 +15,6 @@ use super::handover::{read_program, upload_other_programs};
 use super::{agents, program};
 use crate::access::credentials::save_key;
 use crate::access::home;
-use crate::access::ssh::Remote;
 use crate::console::{self, confirm};
 use crate::control_plane::repair;
 use crate::failure::Failure;
@@ -27,6 +25,8 @@ use crate::spec::update::{client_of, stored};
 use crate::{backups, exit};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// It is beside the installed program, which it replaces by a rename.
+const NEXT_PROGRAM: &str = "/usr/bin/infrakit.next";
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -100,14 +100,16 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
             continue;
         };
         let remote = file.logins().remote(machine, None)?;
-        let probe = call(&file, &remote, "probe").await?;
+        let probe = remote.run(PROBE).await?;
         let architecture = probe.lines().find_map(Architecture::named);
         let architecture = architecture.ok_or_else(|| {
             Failure::new(format!("machine `{}` has an unsupported CPU architecture", machine.id))
         })?;
         let program = read_program(architecture)?;
         let is_current = probe.matches(&HEXLOWER.encode(&Sha256::digest(&program))).count() >= 2;
-        if !is_current {
+        if is_current {
+            remote.run(&format!("{PROGRAM} agent upgrade")).await?;
+        } else {
             if std::mem::take(&mut needs_backup) {
                 let taken = backups::take_on(&remote).await;
                 steps.done(&backups::describe(&taken.map_err(|it| {
@@ -115,10 +117,10 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
                 })?));
             }
             steps.waits(&format!("upgrading manager `{}`", node.name), "");
-            remote.upload(program, "/usr/bin/infrakit.next").await?;
+            remote.upload(program, NEXT_PROGRAM).await?;
             // The upload may have taken minutes.
             settled_managers(&client, &file).await?;
-            call(&file, &remote, "upgrade").await.map_err(|it| {
+            remote.run(&format!("trap '' HUP PIPE; {NEXT_PROGRAM} agent upgrade")).await.map_err(|it| {
                 if it.exit == exit::UNREACHABLE {
                     let what = format!("lost the connection during the upgrade of manager `{}`", node.name);
                     return unfinished(Failure { what, ..it });
@@ -128,7 +130,6 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
                     .remedy("no further manager was changed; see `infrakit manager ls`, and run the command again with a working program")
             })?;
         }
-        call(&file, &remote, "install_units").await?;
         upload_other_programs(&remote, architecture).await?;
         steps.done(&match is_current {
             true => format!("manager `{}` already runs this program", node.name),
@@ -141,12 +142,6 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
     }
     agents::install_all(&file, &repair::groups(&applied), &client).await?;
     Ok(format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))
-}
-
-async fn call(file: &ClusterFile, remote: &Remote, function: &str) -> Result<String, Failure> {
-    let commands =
-        format!("put_units() {{\n{}}}\n{WRITE_FILE}{}{function}", put_units(), include_str!("upgrade.sh"));
-    remote.run(&repair::script(file, &commands)).await
 }
 
 fn check_no_downgrade(managers: &[pb::Node], program: &str) -> Result<(), Failure> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use agent::boot::manager::update_script;
 use api::Client;
 use builtin::{blueprint_of, variables_of};
 use cluster_expand::plugin::secret_name;
@@ -13,7 +12,6 @@ use spi::{KindOption, Setup};
 use super::file::ClusterFile;
 use crate::failure::Failure;
 use crate::managers::contexts::write_privately;
-use crate::managers::members;
 use crate::managers::requests::set_secret;
 
 type Texts = BTreeMap<String, String>;
@@ -35,10 +33,9 @@ pub fn options_in_environment(kind: &str) -> Texts {
 }
 
 /// What the managers' plugin gets through secrets.
-#[derive(Default)]
 pub struct PluginCredentials {
-    pub(super) variables: Texts,
-    pub(super) files: Texts,
+    variables: Texts,
+    files: Texts,
 }
 
 impl ClusterFile {
@@ -114,37 +111,11 @@ impl PluginCredentials {
             .collect()
     }
 
-    /// For the managers that are created from now on.
+    /// For a manager that creates or restores the cluster.
     pub async fn store(&self, client: &Client) -> Result<(), Failure> {
         for (name, value) in self.secrets() {
             set_secret(client, name, value.into()).await?;
         }
         Ok(())
-    }
-
-    /// Stores them, and gives them to the running managers. Returns the machines that were not reached: a dead machine must not keep
-    /// the others from getting what they need to replace it.
-    pub(crate) async fn distribute(
-        &self,
-        file: &ClusterFile,
-        client: &Client,
-    ) -> Result<Vec<String>, Failure> {
-        self.store(client).await?;
-        self.send_to_managers(file, client).await
-    }
-
-    pub(super) async fn send_to_managers(
-        &self,
-        file: &ClusterFile,
-        client: &Client,
-    ) -> Result<Vec<String>, Failure> {
-        let logins = file.logins();
-        let script = update_script(&self.variables, &self.files);
-        let mut missed = Vec::new();
-        for machine in members::of_group(client, &file.control_plane()).await? {
-            let result = async { logins.remote(&machine, None)?.run(&script).await }.await;
-            missed.extend(result.err().map(|it| format!("{}: {}", machine.id, it.cause)));
-        }
-        Ok(missed)
     }
 }

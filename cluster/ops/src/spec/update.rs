@@ -11,8 +11,6 @@ use futures_util::{StreamExt, stream};
 use model::objects::cluster::{BackupLocation, ConfirmedBy, Requirement, check_change, is_cluster};
 
 use super::file::ClusterFile;
-use super::pending::Pending;
-use super::settings::PluginCredentials;
 use crate::access::credentials::{self, lost_with_machine};
 use crate::access::home::Record;
 use crate::access::ssh::MAX_CONCURRENT_LOGINS;
@@ -146,8 +144,6 @@ impl ClusterFile {
 pub struct ClusterUpdate {
     /// With the values in `Resolved`.
     pub file: ClusterFile,
-    /// The managers' plugins have been given the hosts.
-    has_sent_hosts: bool,
 }
 
 impl ClusterUpdate {
@@ -166,12 +162,12 @@ impl ClusterUpdate {
             found => found?,
         };
         feature_level::require_for_clusters(client).await?;
-        Ok(Some(Self { file, has_sent_hosts: false }))
+        Ok(Some(Self { file }))
     }
 
     /// Meets the needs of the plan, and adds the confirmations and the secrets to `request`.
     pub async fn prepare(
-        &mut self,
+        &self,
         client: &Client,
         needs: &[pb::Need],
         request: &mut pb::ApplyObjectsRequest,
@@ -202,42 +198,12 @@ impl ClusterUpdate {
                 Requirement::BackupKeySaved => console::note(&credentials::save_key(client, name).await?),
                 // It is confirmed above.
                 Requirement::Downtime => {}
-                // That restarts the plugins, so it is done last.
-                Requirement::HostsDistributed => {}
             }
         }
         self.file.prepare().await?;
-        if required.contains(&Requirement::HostsDistributed) {
-            Pending::HOSTS.set(client).await?;
-        }
-        if !self.file.plugin.files.is_empty() && Pending::HOSTS.is_set(client).await? {
-            self.send_hosts(client).await?;
-        }
         let confirmed = required.into_iter().filter(|it| it.confirmed_by() != ConfirmedBy::State);
         request.confirm = confirmed.map(|it| it.code().to_owned()).collect();
         Ok(())
-    }
-
-    /// This comes before the change is stored, so that no plugin takes a host that the stored cluster no longer has.
-    async fn send_hosts(&mut self, client: &Client) -> Result<(), Failure> {
-        let hosts = PluginCredentials { files: self.file.plugin.files.clone(), ..Default::default() };
-        for missed in hosts.send_to_managers(&self.file, client).await? {
-            console::warn(&format!(
-                "{missed}; that manager uses the old Provider.Hosts until you run `infrakit cluster update-credentials`"
-            ));
-        }
-        self.has_sent_hosts = true;
-        Ok(())
-    }
-
-    /// Call it after the apply, also if that has failed.
-    pub async fn finish(&self, client: &Client, is_stored: bool) {
-        // Another operator's apply may have cleared the mark meanwhile. A mark that stays only repeats the update.
-        match (self.has_sent_hosts, is_stored) {
-            (true, true) => _ = Pending::HOSTS.clear(client).await,
-            (true, false) => _ = Pending::HOSTS.set(client).await,
-            (false, _) => {}
-        }
     }
 
     async fn adopt_ssh_key(&self, client: &Client) -> Result<(), Failure> {

@@ -107,12 +107,6 @@ fn machine(manager: &str, details: &pb::NodeDetails) -> Vec<Finding> {
             "move backup.key to a safe place, since existing backups need it; new backups then use the cluster's key",
         ));
     }
-    if !details.backup_error.is_empty() {
-        findings.push(warning(
-            format!("the backup service beside manager `{manager}` fails: {}", details.backup_error),
-            "correct the cause; the manager tries again by itself",
-        ));
-    }
     if let Some(free) = details.disk_free_bytes.filter(|it| *it < MIN_FREE_BYTES) {
         findings.push(bad(
             format!("manager `{manager}` has only {} MiB free in {}", free >> 20, details.data_dir),
@@ -127,13 +121,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_and_a_failing_local_backup_are_reported() {
-        let grades = |disk_free_bytes, error: &str| {
-            let details =
-                pb::NodeDetails { disk_free_bytes, backup_error: error.into(), ..Default::default() };
+    fn a_full_disk_is_reported() {
+        let grades = |disk_free_bytes| {
+            let details = pb::NodeDetails { disk_free_bytes, ..Default::default() };
             Vec::from_iter(machine("m2", &details).into_iter().map(|it| it.grade))
         };
-        assert_eq!(grades(Some(0), "no space"), ["warn", "FAIL"]);
-        assert!(grades(Some(1 << 30), "").is_empty() && grades(None, "").is_empty());
+        assert_eq!(grades(Some(0)), ["FAIL"]);
+        assert!(grades(Some(1 << 30)).is_empty() && grades(None).is_empty());
     }
 }

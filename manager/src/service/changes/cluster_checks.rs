@@ -8,12 +8,10 @@ use api::{Code, Error, proto as pb};
 use cluster_expand::plugin::secret_name;
 use model::access::Secret;
 use model::objects::ObjectSpec;
-use model::objects::cluster::{
-    Backups, Cluster, ConfirmedBy, FixedField, Requirement, check_change, is_cluster,
-};
+use model::objects::cluster::{Backups, Cluster, ConfirmedBy, Requirement, check_change, is_cluster};
 use model::secret::SecretName;
 use model::{Description, Opaque, PluginName, State};
-use serde_json::json;
+use serde_json::{Value, json};
 use spi::blueprint::{ClusterProvider, ClusterQuery, Features, GenericProvider};
 
 use super::literal_secrets::parsed;
@@ -26,6 +24,8 @@ use crate::service::Service;
 pub(super) struct ClusterFindings {
     pub(super) needs: Vec<pb::Need>,
     pub(super) warnings: Vec<String>,
+    /// The provider's plugin gets these hosts only after the change is stored.
+    pub(super) changes_hosts: bool,
 }
 
 pub(super) fn query(spec: &ObjectSpec, cluster: &Cluster) -> ClusterQuery {
@@ -77,9 +77,18 @@ fn hardening_warnings(cluster: &Cluster, features: Features) -> Vec<String> {
     warnings
 }
 
-/// Below feature level 5, the state machine enforces neither the fixed fields nor the requirements.
-fn check_level(level: u32, required: &Result<BTreeSet<Requirement>, FixedField>) -> Result<(), Error> {
-    if level >= 5 || required.as_ref().is_ok_and(BTreeSet::is_empty) {
+/// `Provider.Hosts` with its field names in lower case. Earlier releases stored the names as they were typed.
+fn hosts(cluster: &Cluster) -> Vec<Value> {
+    fn folded(value: &Value) -> Value {
+        let Value::Object(fields) = value else { return value.clone() };
+        fields.iter().map(|(name, it)| (name.to_ascii_lowercase(), folded(it))).collect()
+    }
+    cluster.provider.hosts.iter().map(folded).collect()
+}
+
+/// Below feature level 5, the state machine enforces neither the fixed fields nor the requirements, and no agent delivers the hosts.
+fn check_level(level: u32, needs_level_5: bool) -> Result<(), Error> {
+    if level >= 5 || !needs_level_5 {
         return Ok(());
     }
     Err(Error::new(
@@ -117,13 +126,13 @@ impl Service {
         };
         let new = spec.read(Cluster::read);
         let required = check_change(&old, &new);
-        check_level(state.level, &required)?;
+        let changes_hosts = hosts(&new) != hosts(&old);
+        check_level(state.level, changes_hosts || !required.as_ref().is_ok_and(BTreeSet::is_empty))?;
         // The state machine refuses such a change.
         let Ok(required) = required else { return Ok(ClusterFindings::default()) };
         let mut warnings = lost_sources(&new, &old);
         self.check_members_are_nodes(state, &new, &old)?;
         let hardens = new.asks_for_hardening && !old.is_hardened();
-        let changes_hosts = required.contains(&Requirement::HostsDistributed);
         if hardens || changes_hosts {
             let failed = |error| provider_error(&new.provider.plugin, error);
             let provider = self.cluster_provider(&new.provider.plugin).await.map_err(failed)?;
@@ -147,7 +156,7 @@ impl Service {
             }
         }
         let needs = required.into_iter().filter(|it| !state.meets(*it)).map(need).collect();
-        Ok(ClusterFindings { needs, warnings })
+        Ok(ClusterFindings { needs, warnings, changes_hosts })
     }
 
     /// The occupied slots of all pools. This works while the provider cannot be listed.
@@ -195,11 +204,8 @@ mod tests {
 
     #[test]
     fn during_an_upgrade_only_a_change_that_needs_nothing_is_accepted() {
-        let fixed = FixedField { field: "Provider.Location", was: "here".into(), is: "there".into() };
-        for required in [Ok([Requirement::SingleControlPlane].into()), Err(fixed)] {
-            assert_eq!(check_level(4, &required).map_err(|error| error.code), Err(Code::Conflict));
-            assert_eq!(check_level(5, &required), Ok(()));
-        }
-        assert_eq!(check_level(4, &Ok(BTreeSet::new())), Ok(()));
+        assert_eq!(check_level(4, true).map_err(|error| error.code), Err(Code::Conflict));
+        assert_eq!(check_level(5, true), Ok(()));
+        assert_eq!(check_level(4, false), Ok(()));
     }
 }

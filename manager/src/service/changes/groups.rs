@@ -113,6 +113,7 @@ impl Service {
         items: &mut [Declaration],
         allow_missing: bool,
         asks_plugins: bool,
+        changes_hosts: bool,
     ) -> Result<Vec<Option<String>>, Error> {
         check_without_plugins(state, items)?;
         if !asks_plugins {
@@ -128,6 +129,12 @@ impl Service {
             rejections.extend(join_all(batch.iter_mut().map(|item| self.preflight(item, &submitted))).await);
         }
         let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
+        // The instance plugin does not know the hosts of a new pool yet. The expansion has checked every pool against the new list.
+        for (spec, rejections) in specs.iter().zip(&mut rejections).filter(|_| changes_hosts) {
+            if state.group(&spec.id).is_none_or(|it| it.spec.template.instance != spec.template.instance) {
+                rejections.retain(|it| it.flavor);
+            }
+        }
         let waits = Self::verdict_of_plugins(&specs, rejections, allow_missing)?;
         // A renamed resource has no value under its new name yet, but the plugins have accepted the template before.
         let is_accepted = |spec: &GroupSpec| {

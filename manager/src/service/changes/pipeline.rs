@@ -166,7 +166,8 @@ impl Service {
         let mut cluster = Box::pin(self.check_cluster(state, &mut set)).await?;
         let keys = prune::select(state, &set);
         let mut groups = set.groups;
-        let waits = self.check_groups(state, &mut groups, allow_missing, asks_plugins).await?;
+        let waits =
+            self.check_groups(state, &mut groups, allow_missing, asks_plugins, cluster.changes_hosts).await?;
         self.check_renames(state, &renames, &groups)?;
         for item in &mut groups {
             let Spec::Group(spec) = &item.spec;

@@ -29,8 +29,6 @@ pub enum Requirement {
     RemoveBackupStorage,
     /// The client has checked that the user holds the new SSH key.
     SshKeyChecked,
-    /// The client has given the managers' plugins the new `Provider.Hosts`.
-    HostsDistributed,
     /// The client has checked that the new `Backups.To` works, and outlives the machines.
     BackupStorageChecked,
     /// The secrets have the bucket's access key.
@@ -52,11 +50,10 @@ pub enum ConfirmedBy {
 }
 
 impl Requirement {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 7] = [
         Self::SingleControlPlane,
         Self::RemoveBackupStorage,
         Self::SshKeyChecked,
-        Self::HostsDistributed,
         Self::BackupStorageChecked,
         Self::AccessKeyStored,
         Self::BackupKeySaved,
@@ -69,7 +66,6 @@ impl Requirement {
             Self::SingleControlPlane => "single-control-plane",
             Self::RemoveBackupStorage => "remove-backup-storage",
             Self::SshKeyChecked => "ssh-key-checked",
-            Self::HostsDistributed => "hosts-distributed",
             Self::BackupStorageChecked => "backup-storage-checked",
             Self::AccessKeyStored => "access-key-stored",
             Self::BackupKeySaved => "backup-key-saved",
@@ -84,7 +80,7 @@ impl Requirement {
     pub fn confirmed_by(self) -> ConfirmedBy {
         match self {
             Self::SingleControlPlane | Self::RemoveBackupStorage | Self::Downtime => ConfirmedBy::User,
-            Self::SshKeyChecked | Self::HostsDistributed | Self::BackupStorageChecked => ConfirmedBy::Client,
+            Self::SshKeyChecked | Self::BackupStorageChecked => ConfirmedBy::Client,
             Self::AccessKeyStored | Self::BackupKeySaved => ConfirmedBy::State,
         }
     }
@@ -99,7 +95,6 @@ impl Requirement {
                 "without Backups.To, no backup survives the loss of the control plane"
             }
             Self::SshKeyChecked => "a wrong Access.SSHKey would lock you out of every machine",
-            Self::HostsDistributed => "the managers' plugins need the new Provider.Hosts",
             Self::BackupStorageChecked => "the new Backups.To has to be checked",
             Self::AccessKeyStored => "the bucket in Backups.To needs an access key, and none is stored",
             Self::BackupKeySaved => "no backup can be read without the backup key, which has not been saved",
@@ -128,7 +123,6 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
         Requirement::SingleControlPlane => shrinks_to_one,
         Requirement::RemoveBackupStorage => old.backup_storage().is_some() && new.backup_storage().is_none(),
         Requirement::SshKeyChecked => changes_key,
-        Requirement::HostsDistributed => hosts(new) != hosts(old),
         Requirement::BackupStorageChecked => moves_backups && new.backup_storage().is_some(),
         Requirement::AccessKeyStored => moves_backups && has_bucket,
         Requirement::BackupKeySaved => moves_backups && new.backups.is_some(),
@@ -161,15 +155,6 @@ fn flavor_property(properties: &Opaque, name: &str) -> String {
     let parts = properties.as_array().into_iter().flatten().filter_map(|part| get(part, "Properties"));
     let found = parts.chain([&properties]).find_map(|it| get(it, name)?.as_str());
     found.unwrap_or_default().to_owned()
-}
-
-/// `Provider.Hosts` with its field names in lower case. Earlier releases stored the names as they were typed.
-fn hosts(cluster: &Cluster) -> Vec<Value> {
-    fn folded(value: &Value) -> Value {
-        let Value::Object(fields) = value else { return value.clone() };
-        fields.iter().map(|(name, it)| (name.to_ascii_lowercase(), folded(it))).collect()
-    }
-    cluster.provider.hosts.iter().map(folded).collect()
 }
 
 fn backup_place(cluster: &Cluster) -> Option<(&BackupLocation, Option<&str>)> {

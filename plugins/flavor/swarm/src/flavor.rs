@@ -496,7 +496,12 @@ impl Flavors for Nodes {
     }
 
     async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
-        Ok(Properties::read(properties)?.steps())
+        let properties = Properties::read(properties)?;
+        let mut steps = properties.steps();
+        if self.reconnects(&properties) {
+            steps.extend(reconnect::agent_steps());
+        }
+        Ok(steps)
     }
 }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::boot;
+use spi::steps::{Content, Step};
 
 use crate::engine::{Engine, Node, State};
 use crate::verdict::Who;
@@ -20,30 +21,32 @@ const SCRIPT: &str = include_str!("reconnect.sh");
 /// How often a worker is contacted while the plugin waits for its return from maintenance.
 pub(crate) const CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The boot step that installs the script. The `ssh` plugin removes both files in a reset.
+/// The `ssh` plugin removes both files in a reset.
+const FILES: [(&str, &str); 2] = [
+    ("/etc/docker/infrakit-reconnect.sh", SCRIPT),
+    ("/etc/systemd/system/infrakit-reconnect.service", include_str!("reconnect.service")),
+];
+
+/// The boot step that installs the script.
 pub(crate) fn step() -> String {
+    let files =
+        FILES.map(|(path, text)| format!("cat >{path} <<'END'\n{text}END\nchmod 644 {path}\n")).concat();
     let commands = format!(
         "set -e
 [ -d /run/systemd/system ] || exit 0
 mkdir -p /etc/docker
-cat >/etc/docker/infrakit-reconnect.sh <<'END'
-{SCRIPT}END
-cat >/etc/systemd/system/infrakit-reconnect.service <<'END'
-[Unit]
-Description=Reconnects this Swarm worker
-Before=docker.service
-[Service]
-ExecStartPre=/bin/sh /etc/docker/infrakit-reconnect.sh wait
-TimeoutStartSec=10min
-ExecStart=/bin/sh /etc/docker/infrakit-reconnect.sh
-Restart=always
-RestartSec=5
-[Install]
-WantedBy=multi-user.target
-END
-systemctl -q enable --now infrakit-reconnect"
+{files}systemctl -q enable --now infrakit-reconnect"
     );
     boot::named_step("set up reconnection", &commands)
+}
+
+/// With these, the agent gives this release's script to a worker that an earlier release has created.
+pub(crate) fn agent_steps() -> [Step; 2] {
+    FILES.map(|(path, text)| {
+        let mut step = Step::new("reconnection", path, Content::Text { text: text.to_owned(), mode: 0o644 });
+        step.reload = include_str!("restart_reconnect.sh").to_owned();
+        step
+    })
 }
 
 /// Contacts the instance in the background, if it is a worker that is down.

@@ -107,12 +107,15 @@ fn is_address(text: &str) -> bool {
     !Location::new([text], "").addresses.is_empty()
 }
 
-pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
+/// The hosts, and the file's content.
+pub(crate) fn read(file: &str) -> Result<(Vec<DeclaredHost>, Vec<u8>), NotMade> {
     let invalid = |why: String| NotMade::Options(format!("hosts: {why}"));
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
     let schema = spi::json_schema::<Vec<DeclaredHost>>();
     let hosts = spi::properties::read_file(file, &bytes, &schema, &equivalent);
-    checked(file, hosts.map_err(|it| invalid(it.to_string()))?).map_err(|it| invalid(it.message))
+    let hosts =
+        checked(file, hosts.map_err(|it| invalid(it.to_string()))?).map_err(|it| invalid(it.message))?;
+    Ok((hosts, bytes))
 }
 
 /// What to write instead of a field from the host lists of k0sctl, RKE and KubeOne.

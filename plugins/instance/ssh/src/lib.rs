@@ -57,8 +57,9 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let file = setup.options.get("hosts").ok_or_else(|| {
         NotMade::Options("hosts: no hosts are declared; pass their file with --set hosts=FILE".to_owned())
     })?;
+    let (hosts, content) = declaration::read(file)?;
     let instances = Arc::new(instances::SshInstances::new(
-        declaration::read(file)?,
+        hosts,
         session::Connector::new(setup.options.get("key-file"))?,
         setup.period("abandon-after", ABANDON_AFTER)?,
     ));
@@ -68,5 +69,6 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         .knowing_tokens()
         .restarting()
         .listing_within(types::Millis(0))
+        .listing_hosts_of(&content)
         .with_logs())
 }

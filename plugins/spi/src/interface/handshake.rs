@@ -92,6 +92,12 @@ impl Hello {
         self.declared(powers::INTERVAL).unwrap_or_default()
     }
 
+    /// Whether the plugin declares that it has read another list of hosts than this file.
+    pub fn has_other_hosts(&self, file: &[u8]) -> bool {
+        let mut objects = self.interfaces.get(powers::LISTING).into_iter().flatten();
+        objects.any(|it| it.starts_with(powers::HOSTS) && *it != powers::hosts_object(file))
+    }
+
     fn declared(&self, key: &str) -> Option<Millis> {
         self.interfaces
             .get(powers::LISTING)?

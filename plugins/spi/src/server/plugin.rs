@@ -144,6 +144,13 @@ impl Plugin {
         self
     }
 
+    /// The plugin lists only the hosts in this file, so the managers of a `cluster` check that it is their current one (`Listing/0.1.0`).
+    #[must_use]
+    pub fn listing_hosts_of(mut self, file: &[u8]) -> Self {
+        self.powers.hosts = Some(crate::powers::hosts_object(file));
+        self
+    }
+
     /// Changes resources in place, and reports their drift (`Reconfigure/0.1.0`).
     #[must_use]
     pub fn with_reconfigure(self, changes: Arc<dyn Reconfigure>) -> Self {

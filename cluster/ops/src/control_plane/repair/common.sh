@@ -69,7 +69,7 @@ inspect() {
 # Ends this machine's part in the cluster, also after a reboot. Its volumes stay.
 retire() {
     systemctl kill -s KILL infrakit-boot 2>/dev/null || :
-    for it in infrakit-boot infrakit-backup.socket infrakit-plugins infrakit; do
+    for it in infrakit-boot infrakit-agent infrakit-plugins infrakit; do
         systemctl -q disable --now $it 2>/dev/null || ! systemctl -q is-active $it || fail "cannot stop $it"
     done
     stop_orchestrator
