@@ -68,7 +68,8 @@ impl Servers {
         let front = layer_fn(move |services| web.beside(auth.layer(services), work.clone()));
         let tcp = Server::builder()
             .layer(front.clone())
-            .http2_keepalive_interval(Some(Duration::from_secs(2)))
+            // This only frees what a dead client holds. Every idle agent answers each ping.
+            .http2_keepalive_interval(Some(Duration::from_secs(8)))
             .http2_keepalive_timeout(Some(Duration::from_secs(3)))
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(CONNECTION_WINDOW)
