@@ -1,7 +1,9 @@
 """The trials of a cluster's ordinary life."""
 
 import json
+import os
 import re
+import statistics
 import time
 from pathlib import Path
 
@@ -254,21 +256,39 @@ def full_disk(cluster):
     return "the error names the node's condition, and how to inspect the node"
 
 
-def time_script(cluster, order):
-    script, began = str(Path(__file__).with_name("by-hand")), time.monotonic()
+def processor_seconds():
+    """Of the whole host, because the machines share its cores."""
+    user, nice, system, _, _, interrupts, soft_interrupts, *_ = map(int, Path("/proc/stat").read_text().splitlines()[0].split()[1:])
+    return (user + nice + system + interrupts + soft_interrupts) / os.sysconf("SC_CLK_TCK")
+
+
+def timed(*command):
+    """Returns the seconds and the processor seconds."""
+    began, used = time.monotonic(), processor_seconds()
+    LAPTOP.show(*command)
+    return time.monotonic() - began, processor_seconds() - used
+
+
+def time_script(cluster):
+    script = str(Path(__file__).with_name("by-hand"))
     try:
-        LAPTOP.show(script, "up", cluster.flavor, str(cluster.managers), str(cluster.workers), LAPTOP.range, KUBERNETES_VERSION, order)
-        seconds = time.monotonic() - began
+        times = timed(script, "up", cluster.flavor, str(cluster.managers), str(cluster.workers), LAPTOP.range, KUBERNETES_VERSION)
     finally:
         LAPTOP.show(script, "down")
     until("the script's machines have been removed", lambda: not any(LAPTOP.home.parent.glob("i-*/rootfs")))
-    return seconds
+    return times
 
 
-def versus_script(cluster):
+def versus_script(cluster, rounds=1):
     check(cluster.provider == "hetzner", "the script is written for hetzner")
-    cluster.delete()
-    by_hand = {order: time_script(cluster, order) for order in ("parallel", "seed-first")}
-    cluster.init()
-    seconds = cluster.create()
-    return f"{seconds:.0f} s; " + "; ".join(f"{seconds / it:.2f} times the {order} script's {it:.0f} s" for order, it in by_hand.items())
+    by_hand, own = [], []
+    for _ in range(rounds):
+        cluster.delete()
+        by_hand.append(time_script(cluster))
+        cluster.init()
+        own.append(timed(*cluster.creation))
+        cluster.check_whole()
+    seconds, used = map(statistics.median, zip(*own, strict=True))
+    script_seconds, script_used = map(statistics.median, zip(*by_hand, strict=True))
+    times = f"{seconds:.0f} s, {seconds / script_seconds:.2f} times the script's {script_seconds:.0f} s"
+    return f"medians of {rounds}: {times}; {used:.0f} processor seconds against {script_used:.0f}"

@@ -1,8 +1,8 @@
 """Tries `infrakit cluster` in a running account: `trials.py PROVIDER FLAVOR [CONTROL_PLANE+WORKERS] [load-balancer] [TRIAL[=VALUE]...]`.
 
 The defaults are 3+2, and `create access change delete`. VALUE is the least number of kills for `kills`, the number of workers for
-`many-workers`, a list of events for `data` or of changes for `bad-changes`, and the absolute path of a release's program for
-`from-release` and `healing-versus`. The first failure ends the run. Times are reported, not judged.
+`many-workers`, the number of rounds for `versus-script`, a list of events for `data` or of changes for `bad-changes`, and the absolute
+path of a release's program for `from-release` and `healing-versus`. The first failure ends the run. Times are reported, not judged.
 """
 
 import inspect
