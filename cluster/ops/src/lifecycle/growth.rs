@@ -18,7 +18,7 @@ use crate::spec::file::ClusterFile;
 /// A larger group shows only its totals and its failures.
 const MAX_SHOWN_MEMBERS: u64 = 20;
 pub(crate) const TEST_IMAGE: &str = "busybox:1.37";
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 pub(crate) async fn follow(
     client: &Client,

@@ -53,9 +53,11 @@ install_packages() {
   removed=$(apt-get -s install "$@" 2>/dev/null | awk '/^Remv/ {print $2}' | xargs)
   [ -z "$removed" ] || give_up "installing $package would remove $removed; remove that yourself, or install Docker in the image"
   echo 'APT::Get::Remove "false";' >>apt.conf
+  # shellcheck disable=SC2034 # apt_install reads it.
+  has_lists=1
   apt_install "$@"
   # An unattended upgrade would restart Docker on all managers on the same day.
-  for it in "$@" "$runtime"; do apt-mark hold "${it%%=*}"; done
+  for it in "$@" "$runtime"; do echo "${it%%=*}"; done | xargs apt-mark hold
 }
 
 # Unless ip_vs is loaded when Docker sets up a network, the kernel silently drops the packets of connections to a removed task.

@@ -125,6 +125,21 @@ fn the_stub_runs_however_the_instances_own_script_ends() {
 
 #[test]
 fn apt_keeps_configuration_files_and_restarts_no_service() {
-    let dpkg = r#"dpkg() { sh -c 'echo "${DPKG_FORCE##*,} $NEEDRESTART_SUSPEND"'; exit; }"#;
-    assert_eq!(output_of(&format!("{dpkg}\n{APT_INSTALL}apt_install")), "confold 1\n");
+    let apt = r#"apt_get() { sh -c 'echo "${DPKG_FORCE##*,} $NEEDRESTART_SUSPEND"'; exit; }"#;
+    let install = APT_INSTALL.replace("apt-get", "apt_get");
+    assert_eq!(output_of(&format!("{apt}\n{install}apt_install")), "confold 1\n");
+}
+
+#[test]
+fn apt_is_repaired_only_after_an_installation_has_failed() {
+    let calls = |setup: &str| {
+        let programs = r#"apt_get() { echo "$2 ${3:-}"; [ "$works" ]; }; dpkg() { echo dpkg; works=1; }"#;
+        output_of(&format!(
+            "{programs}\n{setup}\n{}apt_install jq",
+            APT_INSTALL.replace("apt-get", "apt_get")
+        ))
+    };
+    assert_eq!(calls("works=1"), "update \ninstall -y\n");
+    assert_eq!(calls("works=1 has_lists=1"), "install -y\n");
+    assert_eq!(calls("works= has_lists=1"), "install -y\ndpkg\nupdate \ninstall -yf\ninstall -y\n");
 }
