@@ -18,34 +18,13 @@ use raft::Backup;
 use serde_json::json;
 use tokio::process::Command;
 
+use crate::backup_request::Request;
 use crate::boot::manager::SOCKET;
 use crate::console;
 use crate::error::{Error, cannot_use};
 
 const COPY_SWARM: &str = include_str!("backup/copy_swarm.sh");
 const LOCK: &str = "/run/infrakit-backup.lock";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Request {
-    Take,
-    /// Compares the storage with the record of the last backup. For local backups, takes one if this machine has no current one.
-    Check,
-}
-
-impl Request {
-    /// The script that serves the request in its unit. [`parse_result`] reads its output.
-    pub fn script(self) -> String {
-        let request = if self == Self::Take { "take" } else { "check" };
-        format!("request={request}\n{}", include_str!("backup/request.sh"))
-    }
-}
-
-/// The backup that a request has taken, or why it has failed.
-pub fn parse_result(output: &str) -> Result<Option<LastBackup>, String> {
-    serde_json::from_str(output.lines().last().unwrap_or_default()).unwrap_or_else(|_| {
-        Err("its process ended without a result; see `journalctl -u 'infrakit-backup@*'`".to_owned())
-    })
-}
 
 fn secret(state: &State, name: &str) -> Result<String, Error> {
     let stored = state.secrets.get(&SecretName::new(name));

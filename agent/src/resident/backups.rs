@@ -9,7 +9,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::backup::{Request, parse_result};
+use crate::backup_request::{Request, parse_result};
 
 /// The time before the first check, and after one that has failed.
 const CHECK_DELAY: Duration = Duration::from_secs(20);

@@ -1,6 +1,7 @@
 //! `infrakit cluster take-backup`.
 
-use agent::backup::{Request, serve};
+use agent::backup::serve;
+use agent::backup_request::Request;
 use cluster_backup::Error;
 use cluster_backup::archive::Chunks;
 use serde_json::json;

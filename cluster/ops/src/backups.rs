@@ -5,7 +5,7 @@ pub(crate) mod local_backup;
 
 use std::time::Duration;
 
-use agent::backup::{Request, parse_result};
+use agent::backup_request::{Request, parse_result};
 use api::Client;
 use api::last_backup::LastBackup;
 use blueprint::Cluster;

@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2154 # backup.rs sets `request`.
+# shellcheck shell=sh disable=SC2154 # backup_request.rs sets `request`.
 result=/run/infrakit-backup-$request.json
 exec 9>"/run/infrakit-backup-$request.lock"
 flock 9
