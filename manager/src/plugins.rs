@@ -11,6 +11,7 @@ mod call;
 mod cluster_provider;
 mod creation;
 mod deferred;
+mod events;
 mod hosts;
 mod inspect;
 mod joining;
@@ -34,11 +35,9 @@ mod validate;
 mod webhook;
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::{Stream, StreamExt};
 use imbl::OrdMap;
 use model::GroupId;
 use model::intent::Task;
@@ -61,6 +60,7 @@ use crate::observability::telemetry;
 use crate::world::{
     AgentReply, AgentRequest, InstanceEvent, Listed, ListingError, Patches, Rejection, Upkeep, Work, World,
 };
+use events::Events;
 use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
@@ -94,8 +94,6 @@ pub(crate) struct Plugins {
     redacting: Arc<Semaphore>,
     metrics: Metrics,
 }
-
-type Events = Arc<tokio::sync::Mutex<Option<Pin<Box<dyn Stream<Item = spi::Event> + Send>>>>>;
 
 /// A plugin process as of its last handshake.
 #[derive(Clone)]
@@ -277,20 +275,6 @@ fn group_of(instance: &Description) -> &str {
     instance.tags.get(model::tags::GROUP).map_or("", String::as_str)
 }
 
-/// Reads an event by its kind or the last part of its topic.
-fn instance_event(event: &spi::Event) -> InstanceEvent {
-    let topic = event.topic.rsplit('/').next().unwrap_or_default();
-    let is =
-        |word| !event.id.is_empty() && [topic, &event.kind].iter().any(|it| it.eq_ignore_ascii_case(word));
-    if is("lost") {
-        InstanceEvent::Gone(InstanceId::new(&event.id))
-    } else if is("interrupted") {
-        InstanceEvent::Interrupted(InstanceId::new(&event.id))
-    } else {
-        InstanceEvent::Changed
-    }
-}
-
 impl World for Plugins {
     async fn list(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, ListingError> {
         let listed = self.list_now(plugin, lease).await;
@@ -304,34 +288,7 @@ impl World for Plugins {
     }
 
     async fn next_event(&self, plugin: &PluginName) -> Result<InstanceEvent, String> {
-        let events = {
-            let mut streams = self.streams.lock();
-            streams.entry(plugin.clone()).or_default().clone()
-        };
-        let mut events = events.lock().await;
-        if events.is_none() {
-            let known = self.plugin(plugin, interface::INSTANCE).await.map_err(|error| error.message)?;
-            if !known.hello.has_events() {
-                return Err("the plugin does not publish events".into());
-            }
-            let topic =
-                if plugin.subtype().is_empty() { String::new() } else { format!("{}/", plugin.subtype()) };
-            let stream = known.client.events(&topic).await.map_err(|error| self.redact(&error.message))?;
-            *events = Some(Box::pin(stream));
-            // Events before the subscription are covered by another listing.
-            return Ok(InstanceEvent::Changed);
-        }
-        let next = match events.as_mut() {
-            Some(stream) => stream.next().await,
-            None => None,
-        };
-        match next {
-            Some(event) => Ok(instance_event(&event)),
-            None => {
-                *events = None;
-                Err("the event stream ended".into())
-            }
-        }
+        self.await_event(plugin).await
     }
 
     async fn perform(&self, work: &Work) -> Outcome {

@@ -3,6 +3,7 @@
 //! A wake-up only means "reconcile again". Decisions use the current state and observations, never the cause
 //! of the wake-up. An empty report is not proposed.
 
+mod backoff;
 mod balancers;
 mod blocked;
 mod disruption;

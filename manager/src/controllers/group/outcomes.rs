@@ -1,23 +1,23 @@
-//! What calls came to, and how long to back off from what failed.
+//! Turns the results of finished calls into observations and facts.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use model::answer::Denial;
 use model::command::{Manager, Verb};
 use model::failpoints::{Protection, is_left_out};
 use model::intent::Task;
 use model::limits::{CRASH_BACKOFF, HEALTH_EVERY, OUT_OF_SIGHT};
 use model::observed::{Backoff, Flaps, HealthSample, Refusals, Trouble, Unsure};
-use model::report::{Claim, Fact};
+use model::report::Fact;
 use model::state::Occupied;
 use model::{
     Change, GroupState, Health, InstanceId, InstanceRef, IntentId, Millis, ObjectKey, Outcome, Revision,
     Slot, Timestamp,
 };
 
-use super::{Completion, FIRST_PAUSE, LAST_PAUSE, Reconciler, holder};
+use super::backoff::{doubled, pause_after};
+use super::{Completion, Reconciler, holder};
 use crate::reachability::is_fresh;
 use crate::task::SpawnBoxed;
 use crate::world::{Notes, Rejection, Upkeep, Verdict, World};
@@ -435,28 +435,6 @@ impl<W: World> Reconciler<W> {
         }
     }
 
-    /// Backs off from an instance without a slot, longer after each failure in a row.
-    pub(super) fn hold_off(
-        &mut self,
-        instance: InstanceRef,
-        template: Revision,
-        now: Timestamp,
-        message: &str,
-    ) {
-        let failures = self.strays.entry(instance.clone()).or_default();
-        *failures += 1;
-        let before = self.observed.held_off.get(&instance);
-        let backoff = Backoff {
-            since: before.map_or(now, |before| before.since),
-            failures: *failures,
-            capacity_refusals: 0,
-            template,
-            until: now + pause_after(*failures),
-            message: message.to_owned(),
-        };
-        self.observed.held_off.insert(instance, backoff);
-    }
-
     /// The outcome of an attempt, given that earlier attempts may still take effect.
     fn with_doubt(&mut self, group: &GroupState, id: IntentId, outcome: Outcome, now: Timestamp) -> Outcome {
         let Some(intent) = group.intents.get(&id) else { return outcome };
@@ -480,103 +458,12 @@ impl<W: World> Reconciler<W> {
         outcome.given_doubt(intent.attempt, ended_at, looked_at)
     }
 
-    /// What was denied is claimed again after a pause, unless the state that it was planned from was simply not the
-    /// latest.
-    pub(super) fn on_denial(&mut self, group: &GroupState, claim: &Claim, why: Denial, now: Timestamp) {
-        tracing::debug!(group = %self.id, %why, "a planned action was denied");
-        if matches!(why, Denial::OtherTerm | Denial::OtherRevision | Denial::Paused) {
-            return;
-        }
-        let message = format!("denied: {why}");
-        let template = match claim {
-            Claim::Provision { creation, .. } | Claim::Replace { creation, .. } if creation.stable => {
-                group.fallback()
-            }
-            _ => None,
-        };
-        let template = template.unwrap_or(group.target);
-        // Groups that were planned at the same time compete for the cluster's limits. Losing is not a failure of the slot.
-        if let (
-            Denial::TooManyOpen
-            | Denial::Ceiling
-            | Denial::SlotTaken
-            | Denial::EnoughMembers
-            | Denial::TrialFull,
-            Claim::Provision { slot, .. }
-            | Claim::Replace { slot, .. }
-            | Claim::Destroy { slot: Some(slot), .. },
-        ) = (&why, claim)
-        {
-            self.hold_slot(slot.clone(), template, 0, now, message);
-            return;
-        }
-        match claim {
-            Claim::Provision { slot, .. } | Claim::Replace { slot, .. } => {
-                self.slot_failed(slot.clone(), template, now, message)
-            }
-            Claim::Destroy { slot: Some(slot), .. } => {
-                self.slot_failed(slot.clone(), group.target, now, message)
-            }
-            Claim::Destroy { instance, slot: None, template, .. } => {
-                self.hold_off(
-                    InstanceRef::new(group.plugin_of(*template), instance),
-                    group.target,
-                    now,
-                    &message,
-                );
-            }
-            Claim::Label { instance } => {
-                self.hold_off(
-                    InstanceRef::new(group.plugin_of(group.target), instance),
-                    group.target,
-                    now,
-                    &message,
-                );
-            }
-        }
-    }
-
-    /// Backs off from a slot, longer after each failure in a row.
-    fn slot_failed(&mut self, slot: Slot, template: Revision, now: Timestamp, message: String) {
-        self.hold_slot(slot, template, 1, now, message);
-    }
-
-    /// The same, after as many more failures of this template.
-    fn hold_slot(
-        &mut self,
-        slot: Slot,
-        template: Revision,
-        more: u32,
-        now: Timestamp,
-        message: String,
-    ) -> &mut Backoff {
-        let before = self.observed.backoff.get(&slot).filter(|before| before.template == template);
-        let (since, failures) = before.map_or((now, more), |before| (before.since, before.failures + more));
-        let until = now + if more == 0 { FIRST_PAUSE } else { pause_after(failures) };
-        let capacity_refusals = before.map_or(0, |before| before.capacity_refusals);
-        let backoff = Backoff { since, failures, capacity_refusals, template, until, message };
-        self.observed.unprepared.remove(&slot);
-        self.observed.backoff.remove(&slot);
-        self.observed.backoff.entry(slot).or_insert(backoff)
-    }
-
     /// For how long the drain of the same instance has been failing.
     pub(super) fn refused_for(&mut self, task: &Task, now: Timestamp) -> Duration {
         let Task::Destroy { instance, .. } = task else { return Duration::ZERO };
         let since = self.refused.get(instance).map_or(now, |refused| refused.since);
         Duration::from_millis(now.since(since).0)
     }
-}
-
-/// Doubles with every failure, with a jitter of a fifth, so that many slots are not attempted again at
-/// the same moment.
-fn pause_after(failures: u32) -> Millis {
-    Millis(doubled(FIRST_PAUSE, LAST_PAUSE, failures).0 * raft::between(80, 120) / 100)
-}
-
-fn doubled(first: Millis, max: Millis, failures: u32) -> Millis {
-    let backoff = spi::Backoff::new(Duration::from_millis(first.0), Duration::from_millis(max.0));
-    Millis(backoff.after(failures).as_millis() as u64)
 }
 
 #[cfg(test)]
