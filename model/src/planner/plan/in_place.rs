@@ -44,6 +44,15 @@ impl<'a> Planner<'a> {
         told
     }
 
+    /// Whether the rest of the rollout drains and destroys no member.
+    pub(super) fn changes_only_live(&mut self, outdated: &[RunningMember<'a>]) -> bool {
+        self.group.roster.pairs() == 0
+            && outdated.iter().all(|it| {
+                self.is_updated_in_place(it.template).is_some()
+                    && self.known_effect(it.template) == Some(Effect::Live)
+            })
+    }
+
     /// Takes those out of the outdated members that change while they run, and begins with as many as may be replaced, the
     /// sick first; how many more may be replaced after that. Of two in a slot one goes first. At most one of them is drained.
     pub(super) fn begin_updates(&mut self, outdated: &mut Vec<RunningMember<'a>>, mut room: usize) -> usize {

@@ -88,7 +88,7 @@ impl<'a> Planner<'a> {
                 self.check_next_in_line(&census);
             }
         }
-        if !self.is_membership_settled() || self.has_unsettled_managers() {
+        if !self.is_membership_settled() || self.has_unsettled_managers(&census) {
             return;
         }
         self.end_replacements(&census, is_active);
@@ -140,7 +140,7 @@ impl<'a> Planner<'a> {
 
     /// Whether the members host managers and one of them recently became unhealthy or recovered. If so, the plan gets a wait and
     /// replaces no member. A member that stays unhealthy is then replaced first.
-    fn has_unsettled_managers(&mut self) -> bool {
+    fn has_unsettled_managers(&mut self, census: &Census<'a>) -> bool {
         if !self.retires_managers() {
             return false;
         }
@@ -155,7 +155,9 @@ impl<'a> Planner<'a> {
         });
         // A recovery that this plan reports is not in the state yet.
         let troubled = self.group.troubled.max(self.recovers.then_some(self.now));
-        let last = unhealthy.chain(troubled.map(|at| at + MANAGERS_REST)).max();
+        let unhealthy_until = unhealthy.max();
+        let rest_until = troubled.map(|at| at + MANAGERS_REST).filter(|it| self.now < *it);
+        let last = unhealthy_until.max(rest_until.filter(|_| !self.changes_only_live(&census.outdated)));
         let Some(until) = last.filter(|it| self.now < *it) else { return false };
         self.wake(until);
         self.plan.waits.push(Wait::Unsettled { until });

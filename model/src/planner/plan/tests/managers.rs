@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, Steer};
+use crate::group::remediation::Effect;
 use crate::group::spec::OnFailure;
 use crate::ids::NodeId;
 use crate::joining::JOIN_TOKEN;
@@ -130,6 +131,28 @@ fn after_a_manager_was_ill_the_others_are_left_alone_for_a_while() {
     }
     story.step();
     assert_eq!(story.plan().retire.len(), 1, "{:?}", story.plan());
+}
+
+#[test]
+fn only_a_live_change_goes_ahead_while_the_managers_rest() {
+    for effect in [Effect::Live, Effect::Drain, Effect::Replace] {
+        let mut story = Story::new(managers("v1", Allocation::Size(3))).settles();
+        join(&mut story);
+        let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+        story.apply(Change::Report(report.with_facts([Fact::OutOfSight])));
+        let from = story.group().target;
+        let mut changed = managers("v1", Allocation::Size(3));
+        changed.template.flavor.properties =
+            Opaque::from_json(format!("{{\"Init\":[\"{JOIN_TOKEN}\"],\"Label\":1}}"));
+        story.commit(changed);
+        story.look();
+        story.observed.in_place.insert((from, story.group().target), effect);
+        let plan = story.plan();
+        let rests = plan.waits.iter().any(|it| matches!(it, Wait::Unsettled { .. }));
+        assert_eq!(rests, effect != Effect::Live, "{effect:?}: {plan:?}");
+        assert_eq!(plan.updating.is_empty(), rests, "{effect:?}: {plan:?}");
+        assert!(plan.actions.is_empty() && plan.draining_for_update.is_none(), "{effect:?}: {plan:?}");
+    }
 }
 
 #[test]
