@@ -51,13 +51,14 @@ fn problem(message: String, next: String) -> Option<Problem> {
     Some(Problem { message, next })
 }
 
-/// The members whose agents can install updates, in the order of their reboots. The leader is last in its pool, so that it changes once.
+/// The members whose agents can install updates, in the order of their reboots. Leaders are last in their pool, so that each changes once.
 fn machines<'a>(groups: &'a [GroupView], world: &impl World) -> Vec<Machine<'a>> {
     let of_group = |group: &'a GroupView| {
-        let leader = group.assessment.as_ref().and_then(|it| it.observed.leader_on.clone());
+        let observed = group.assessment.as_ref().map(|it| &it.observed);
+        let leaders = observed.map(|it| [it.leader_on.as_ref(), it.leading_member.as_ref()]);
         let mut members = Vec::from_iter(group.members().map(|it| &it.instance));
         members.retain(|it| group.state.paused.is_none() && !group.state.care.mark(it).is_left_alone());
-        members.sort_by_key(|it| leader.as_ref() == Some(*it));
+        members.sort_by_key(|it| leaders.unwrap_or_default().map(|leader| leader == Some(*it)));
         members
             .into_iter()
             .filter_map(move |member| Some(Machine { group, member, patches: world.patches(member)? }))
