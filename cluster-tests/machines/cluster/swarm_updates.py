@@ -198,18 +198,24 @@ def one_away_at_most(cluster):
     check(samples and max(map(len, samples)) <= 1, f"these machines were away together: {max(samples, key=len, default=None)}")
 
 
-def patches(cluster):
-    original = begin(cluster, is_patched)
-    spec = with_repository(original, "security")
-    cluster.apply(spec)
+def seconds_to_patch(cluster, spec):
+    """Opens a maintenance window, and closes it afterwards."""
     boots = [(it, boot_id(it)) for it in cluster.servers()]
-    with serving(cluster) as requests, one_away_at_most(cluster):
-        began = time.monotonic()
-        cluster.submit(spec | {"Maintenance": {"Windows": ["00:00-24:00"], "AllowDowntime": True}})
-        until("all machines are patched and rebooted", lambda: all(boot_id(it) != old and is_patched(it) for it, old in boots), 1500, 2)
-        cluster.until_healthy()
-        seconds = time.monotonic() - began
+    began = time.monotonic()
+    cluster.submit(spec | {"Maintenance": {"Windows": ["00:00-24:00"], "AllowDowntime": True}})
+    for server, old in boots:
+        until("the machine is patched and rebooted", lambda it=server, old=old: boot_id(it) != old and is_patched(it), 1500)
+    until("the cluster is healthy", cluster.check_healthy)
+    seconds = time.monotonic() - began
     cluster.apply(spec)
+    return seconds
+
+
+def patches(cluster):
+    spec = with_repository(begin(cluster, is_patched), "security")
+    cluster.apply(spec)
+    with serving(cluster) as requests, one_away_at_most(cluster):
+        seconds = seconds_to_patch(cluster, spec)
     return f"patched and rebooted in {seconds:.0f} s; none of {len(requests)} requests failed"
 
 
@@ -241,48 +247,4 @@ def dead_after_restart(cluster):
     return "the command waits for Docker, and outlasts the restart of a manager"
 
 
-def by_hand(cluster, repository, update):
-    """Docker's documented steps for each node in turn: drain, update, activate. The cluster no longer matches its file afterwards."""
-    path, text = source(repository)
-    servers = cluster.servers(CONTROL_PLANE) + cluster.servers(POOL)
-
-    def is_converged():
-        return all(len(set(it.split("/"))) == 1 for it in cluster.docker("service", "ls", "--format", "{{.Replicas}}").split())
-
-    def maintain(server):
-        node = cluster.node(server)
-        cluster.docker("node", "update", "--availability=drain", node)
-        until("the tasks have stopped", lambda: not on(server, "docker ps -q"))
-        on(server, f"cat >{path} && apt-get -qq update", text=text)
-        update(server)
-        until("the node is back", lambda: on(server, "docker info --format {{.Swarm.LocalNodeState}}").strip() == "active")
-        until("the node is active", lambda: cluster.docker("node", "update", "--availability=active", node))
-        until("the services have converged", is_converged)
-
-    with serving(cluster):
-        began = time.monotonic()
-        for server in servers:
-            maintain(server)
-        seconds = time.monotonic() - began
-    cluster.delete()
-    return f"{seconds:.0f} s"
-
-
-def docker_upgrade_by_hand(cluster):
-    begin(cluster, is_upgraded)
-    install = "DEBIAN_FRONTEND=noninteractive apt-get -qq -y --allow-change-held-packages install docker.io docker-cli"
-    return by_hand(cluster, "newer", lambda server: on(server, f"{install} && systemctl restart docker", timeout=600))
-
-
-def patches_by_hand(cluster):
-    def update(server):
-        before = boot_id(server)
-        on(server, "DEBIAN_FRONTEND=noninteractive apt-get -qq -y upgrade", timeout=600)
-        on(server, "systemctl reboot", codes=range(256))
-        until("the machine has rebooted", lambda: boot_id(server) != before)
-
-    begin(cluster, is_patched)
-    return by_hand(cluster, "security", update)
-
-
-TRIALS = [docker_upgrade, docker_upgrade_kills, patches, restart, dead_after_restart, docker_upgrade_by_hand, patches_by_hand]
+TRIALS = [docker_upgrade, docker_upgrade_kills, patches, restart, dead_after_restart]

@@ -1,8 +1,9 @@
 """Tries `infrakit cluster` in a running account: `trials.py PROVIDER FLAVOR [CONTROL_PLANE+WORKERS] [load-balancer] [TRIAL[=VALUE]...]`.
 
 The defaults are 3+2, and `create access change delete`. VALUE is the least number of kills for `kills`, the number of workers for
-`many-workers`, the number of rounds for `versus-script`, a list of events for `data` or of changes for `bad-changes`, and the absolute
-path of a release's program for `from-release` and `healing-versus`. The first failure ends the run. Times are reported, not judged.
+`many-workers`, the number of rounds for `versus-script` and `updates-versus-script`, a list of events for `data` or of changes for
+`bad-changes`, and the absolute path of a release's program for `from-release` and `healing-versus`. The first failure ends the run.
+Times are reported, not judged.
 """
 
 import inspect
@@ -40,6 +41,7 @@ from only_ssh import only_ssh
 from own_ssh import own_ssh
 from subject import ACCOUNT, Cluster, on
 from support import host_unchanged, say
+from swarm_baselines import updates_versus_script
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
@@ -49,7 +51,7 @@ ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, 
 ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivor, disasters.local_backups, only_ssh]
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
 ALL += [host_keys, no_secrets, in_place, kubernetes_in_place, kubernetes_by_hand, patch_releases, mesh]
-ALL += [*swarm_updates.TRIALS, *swarm_care.TRIALS, *agent_duties.TRIALS]
+ALL += [*swarm_updates.TRIALS, updates_versus_script, *swarm_care.TRIALS, *agent_duties.TRIALS]
 # These begin with a healthy cluster, and need one without a database.
 FAILURES = [*failures.TRIALS, *swarm_failures.TRIALS, *kubernetes_failures.TRIALS, *boot_failures.TRIALS, *bad_changes.TRIALS]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL + FAILURES}

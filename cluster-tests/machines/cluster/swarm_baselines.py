@@ -1,0 +1,99 @@
+"""The trial `updates-versus-script`: patches with reboots and a Docker upgrade, by InfraKit and by Docker's documented steps."""
+
+import time
+from statistics import median
+
+from subject import CONTROL_PLANE, POOL, on
+from support import check, say, until
+from swarm_updates import (
+    begin,
+    boot_id,
+    is_upgraded,
+    seconds_to_apply,
+    seconds_to_patch,
+    serving,
+    source,
+    upgraded_spec,
+    with_repository,
+)
+
+# A cluster's runtime is on hold.
+APT = "DEBIAN_FRONTEND=noninteractive apt-get -qq -y --ignore-hold --allow-change-held-packages"
+
+
+def packages(cluster):
+    return {line for it in cluster.servers() for line in on(it, "dpkg-query -W").splitlines()}
+
+
+def seconds_by_hand(cluster, repository, update):
+    """Drains, updates and activates each node in turn. The cluster no longer matches its file afterwards."""
+    path, text = source(repository)
+    servers = cluster.servers(CONTROL_PLANE) + cluster.servers(POOL)
+
+    def is_converged():
+        return all(len(set(it.split("/"))) == 1 for it in cluster.docker("service", "ls", "--format", "{{.Replicas}}").split())
+
+    def maintain(server):
+        node = cluster.node(server)
+        cluster.docker("node", "update", "--availability=drain", node)
+        until("the tasks have stopped", lambda: not on(server, "docker ps -q"))
+        on(server, f"cat >{path} && apt-get -qq update", text=text)
+        update(server)
+        until("the node is back", lambda: on(server, "docker info --format {{.Swarm.LocalNodeState}}").strip() == "active")
+        until("the node is active", lambda: cluster.docker("node", "update", "--availability=active", node))
+        until("the services have converged", is_converged)
+
+    with serving(cluster):
+        began = time.monotonic()
+        for server in servers:
+            maintain(server)
+        return time.monotonic() - began
+
+
+def patch(server):
+    before = boot_id(server)
+    on(server, f"{APT} upgrade", timeout=600)
+    on(server, "systemctl reboot", codes=range(256))
+    until("the machine has rebooted", lambda: boot_id(server) != before)
+
+
+def upgrade(server):
+    on(server, f"{APT} install docker.io docker-cli && systemctl restart docker", timeout=600)
+
+
+def by_script(cluster):
+    """Returns the seconds of the patches and of the upgrade, and the packages between the two."""
+    begin(cluster)
+    patching = seconds_by_hand(cluster, "security", patch)
+    patched = packages(cluster)
+    return patching, seconds_by_hand(cluster, "newer", upgrade), patched
+
+
+def by_infrakit(cluster):
+    """Returns the same as `by_script`."""
+    spec = with_repository(begin(cluster), "security")
+    cluster.apply(spec)
+    with serving(cluster):
+        patching = seconds_to_patch(cluster, spec)
+    patched = packages(cluster)
+    spec = upgraded_spec(cluster)
+    with serving(cluster):
+        return patching, seconds_to_apply(cluster, spec), patched
+
+
+def updates_versus_script(cluster, rounds=1):
+    own, script = [], []
+    for _ in range(rounds):
+        for results, update in ((own, by_infrakit), (script, by_script)):
+            cluster.delete()
+            results.append(update(cluster))
+            check(all(map(is_upgraded, cluster.servers())), "a machine has the old Docker")
+            say(f"{update.__name__}: patches {results[-1][0]:.0f} s, upgrade {results[-1][1]:.0f} s")
+        check(not (difference := own[-1][2] ^ script[-1][2]), f"the two have installed other patches: {sorted(difference)}")
+    cluster.delete()
+
+    def compare(column):
+        seconds, script_seconds = (median(it[column] for it in results) for results in (own, script))
+        return f"{seconds:.0f} s, {seconds / script_seconds:.2f} times the script's {script_seconds:.0f} s"
+
+    return f"medians of {rounds}: patches {compare(0)}; Docker upgrade {compare(1)}; no request failed"
