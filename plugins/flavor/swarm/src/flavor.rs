@@ -492,6 +492,7 @@ impl Flavors for Nodes {
             node_labels::check_forks_nothing(&*known.engine, node, &read.node_labels).await?;
             node_labels::apply(&*known.engine, node, &read.node_labels).await?;
         }
+        known.nodes.forget().await;
         Ok(())
     }
 

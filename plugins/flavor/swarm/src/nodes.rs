@@ -33,6 +33,11 @@ impl Nodes {
         *latest = Some((asked, answer.clone()));
         answer
     }
+
+    /// Call this after changing a node, so that its next health check sees the change.
+    pub(crate) async fn forget(&self) {
+        *self.0.lock().await = None;
+    }
 }
 
 #[cfg(test)]

@@ -438,3 +438,16 @@ async fn a_node_gets_its_labels_when_it_has_joined_and_when_they_change() {
     workers.update(&with("{}"), &fake::member("a")).await.unwrap();
     assert_eq!(tier(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_health_check_sees_the_labels_that_an_update_has_just_written() {
+    let fake = Arc::new(Fake::of(vec![fake::node("a", "a")]));
+    let workers = flavor(Role::Worker, &fake);
+    let member = fake::member("a");
+    let plain = Opaque::from_json(r#"{"SwarmJoinIP":"10.0.0.1"}"#);
+    let labelled = Opaque::from_json(r#"{"SwarmJoinIP":"10.0.0.1","NodeLabels":{"tier":"db"}}"#);
+    let before = workers.healthy(&plain, &member).await.unwrap();
+    assert_eq!(before.health, Health::Healthy);
+    workers.update(&labelled, &member).await.unwrap();
+    assert_eq!(workers.healthy(&labelled, &member).await.unwrap(), before);
+}
