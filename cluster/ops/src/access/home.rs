@@ -24,12 +24,12 @@ pub enum StoredPhase {
     Fencing,
     /// The temporary manager may run. It runs in no other phase.
     Creating,
-    /// The seed exists, and has no state yet.
+    /// The seed exists. In a creation its manager may run, but no machine has joined. In a restore it has no state yet.
     Seeded,
-    /// The seed may have the state.
+    /// The seed may have been released, and then continues by itself.
     HandingOver,
     Running,
-    /// No manager has run on a machine, and what the temporary one has created is being removed.
+    /// No machine has joined the seed, and what the attempt has created is being removed.
     Discarding,
     Deleting,
 }

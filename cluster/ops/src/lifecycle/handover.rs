@@ -281,8 +281,8 @@ impl Seed {
         call(&self.remote, &format!("write_files() {{\n{files}}}\nstart\nresume")).await.map(drop)
     }
 
-    /// The seed accepts the state only once. In a restore, the old control plane must be gone, because the orchestrator now starts.
-    pub(crate) async fn hand_over(&self, steps: &mut Steps) -> Result<(), Failure> {
+    /// The seed accepts the state only once, and starts its manager with it.
+    pub(crate) async fn upload_state(&self, steps: &mut Steps) -> Result<(), Failure> {
         steps.waits("handing over: uploading the state", "");
         let backup = self.authenticate().await?.0;
         let key = raft::Key::draw();
@@ -290,8 +290,13 @@ impl Seed {
             ("step-new-state", backup.seal(&key)),
             ("step-state-key", HEXLOWER.encode(key.expose()).into_bytes()),
         ]);
-        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit\ntouch step-fenced\nsync ."))
-            .await?;
+        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit")).await.map(drop)
+    }
+
+    /// Tells the seed that the cluster has no other control plane. A founder then lets the other machines join, and the seed of a
+    /// restore starts its orchestrator.
+    pub(crate) async fn release(&self, steps: &mut Steps) -> Result<(), Failure> {
+        call(&self.remote, "touch step-fenced\nsync .").await?;
         steps.done("the first machine has the state, and continues by itself");
         Ok(())
     }
@@ -350,7 +355,7 @@ impl Seed {
         self.follow_until("finished", until, steps).await
     }
 
-    /// In a restore, the seed installs its packages, and then waits for [`Seed::hand_over`].
+    /// In a restore, the seed installs its packages, and then waits for [`Seed::release`].
     pub(crate) async fn await_installation(&self, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
         self.follow_until("step-awaits-fencing", until, steps).await
     }

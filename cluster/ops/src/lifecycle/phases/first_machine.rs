@@ -85,10 +85,13 @@ async fn boot(run: &mut Run) -> PhaseResult {
             seed.load(&restore.backup, &machines, steps).await?;
         }
         seed.start_boot(steps).await?;
+        if restore.is_none() {
+            seed.upload_state(steps).await?;
+        }
         steps.waits("booting the first machine, and checking that no other command creates this cluster", "");
         Ok(seed)
     };
-    // The seed can boot meanwhile, because it creates nothing without the state.
+    // The machines can boot meanwhile, because none joins before the seed is released. Until then they hold no data.
     let check = async {
         if !may_have_state && has_rival(account, record).await? {
             let failure = Failure::new(format!("another command is creating a cluster named `{}`", file.name))
@@ -135,7 +138,10 @@ async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> 
 
 async fn hand_over(run: &mut Run) -> PhaseResult {
     let seed = provided(run.seed.take());
-    seed.hand_over(&mut run.steps).await?;
+    if run.restore.is_some() {
+        seed.upload_state(&mut run.steps).await?;
+    }
+    seed.release(&mut run.steps).await?;
     let booted = seed.follow(run.until, &mut run.steps).await;
     classify_boot(&seed, booted).await
 }
