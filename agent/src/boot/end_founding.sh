@@ -1,10 +1,10 @@
 # shellcheck shell=sh disable=SC2154 # manager.rs sets the variables.
 set -eu
 cd "$INFRAKIT_BOOT_DIR"
-# `cluster create` looks for another creation of this cluster for up to four minutes.
-deadline=$(($(date +%s) + 300))
+# Each run of `cluster create` touches step-resumed, and then looks for another creation of this cluster for up to four minutes.
+touch step-resumed
 while [ -e step-founding ] && [ ! -e step-fenced ]; do
-  [ "$(date +%s)" -lt $deadline ] || { echo "the command cluster create has not released this machine; run it again" >&2; exit 78; }
+  [ -z "$(find step-resumed -mmin +5)" ] || { echo "the command cluster create has not released this machine; run it again" >&2; exit 78; }
   sleep 0.2
 done
 [ -e step-founded ] || mv step-founding step-founded || { echo "the creation was cancelled; delete the cluster" >&2; exit 78; }

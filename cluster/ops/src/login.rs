@@ -63,7 +63,7 @@ pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Fa
 }
 
 /// A login ends the record of a creation, which could then neither retry the first machine's boot nor start again.
-async fn check_is_founded(file: &ClusterFile, session: &Session) -> Result<(), Failure> {
+pub(crate) async fn check_is_founded(file: &ClusterFile, session: &Session) -> Result<(), Failure> {
     let request = api::proto::GetVariableRequest { key: model::boot::FOUNDING.to_owned() };
     match session.client.call(async |it| it.variables().get(request.clone()).await).await {
         Ok(_) => Err(Failure::new(format!(

@@ -232,7 +232,7 @@ impl Record {
         self.abandoned.iter().any(|it| it == owner)
     }
 
-    /// No manager has run in an unfinished creation, and an unfinished deletion has passed the check before it stopped the managers.
+    /// No workload has run in an unfinished creation, and an unfinished deletion has passed the check before it stopped the managers.
     pub(crate) fn may_be_protected(&self) -> bool {
         let is_unfinished =
             matches!(self.phase, StoredPhase::Creating | StoredPhase::Seeded | StoredPhase::Discarding);

@@ -223,6 +223,11 @@ impl Seed {
             && self.state().await?.state.boots.iter().all(|(_, it)| it.data.is_none()))
     }
 
+    /// Whether its manager starts early, and its boot then waits for [`Seed::release`].
+    pub(crate) async fn is_founder(&self) -> Result<bool, Failure> {
+        Ok(!self.is_restore && self.state().await?.state.is_founding())
+    }
+
     async fn state(&self) -> Result<raft::Backup, Failure> {
         let mut backup = Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup();
         let is_retired = |it: &InstanceRef| self.retired.contains(&it.id);

@@ -34,6 +34,7 @@ start() {
 resume() {
     # A retry does not count as a reboot.
     [ ! -e failed ] || grep -Lx 'done' step-[0-9]*-state | xargs rm -f failed
+    touch step-resumed
     [ ! -e step-founding ] || [ ! -e step-own-manager ] || systemctl --no-block start infrakit
     systemctl start infrakit-boot
 }

@@ -86,7 +86,7 @@ mod tests {
             "removing the earlier attempt",
             "preparing the first machine",
             "connecting to the first machine",
-            "starting the first manager",
+            "finishing the boot of the first machine",
         ];
         assert_eq!(before_login("Discarding", false), all);
         assert_eq!(before_login("Absent", false), all[1..]);

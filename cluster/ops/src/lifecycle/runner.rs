@@ -32,7 +32,7 @@ pub(crate) enum PhaseError {
     Failed(Failure),
     /// The seed cannot boot, but another machine may. If the operation allows no further attempt, this counts as `Discard`.
     Retry(Failure),
-    /// The seed must never run a manager, so what this attempt has created is removed.
+    /// The seed must never form a cluster, so what this attempt has created is removed.
     Discard(Failure),
 }
 

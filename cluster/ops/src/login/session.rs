@@ -156,11 +156,7 @@ impl Session {
         file: &ClusterFile,
         record: &mut Record,
     ) -> Result<String, Failure> {
-        let id = self.client.status().await?.cluster;
-        // The next `cluster create` still has to release the seed.
-        let is_unreleased =
-            record.phase == StoredPhase::Seeded && record.restores.is_none() && record.id == id;
-        record.id = id;
+        record.id = self.client.status().await?.cluster;
         // These managers are not those of the restore, which has not got as far as to replace them.
         if record.phase.is_before_hand_over() {
             record.restores = None;
@@ -198,9 +194,6 @@ impl Session {
                 false => format!("infrakit --host {name} status"),
             };
         record.context = Some(name);
-        if is_unreleased {
-            return record.save(&file.name).map(|()| command);
-        }
         record.enter(&file.name, StoredPhase::Running)?;
         home::remove_directory(&home::directory(&file.name)?.join("manager")).map(|()| command)
     }

@@ -31,7 +31,7 @@ pub(super) const BOOT: Phase<Run> =
     Phase::new("connecting to the first machine", |run| Box::pin(boot(run))).done_if(has_booted);
 
 pub(super) const HAND_OVER: Phase<Run> =
-    Phase::new("starting the first manager", |run| Box::pin(hand_over(run)))
+    Phase::new("finishing the boot of the first machine", |run| Box::pin(hand_over(run)))
         .done_if(has_booted)
         .stores_before(StoredPhase::HandingOver);
 
@@ -85,7 +85,7 @@ async fn boot(run: &mut Run) -> PhaseResult {
             seed.load(&restore.backup, &machines, steps).await?;
         }
         seed.start_boot(steps).await?;
-        if restore.is_none() {
+        if seed.is_founder().await? {
             seed.upload_state(steps).await?;
         }
         steps.waits("booting the first machine, and checking that no other command creates this cluster", "");
@@ -115,7 +115,8 @@ async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> 
         let waited = began.elapsed();
         let lag = account.lag().await?;
         let mut machines = account.machines().await?;
-        machines.retain(|it| !record.has_abandoned(it.owner()));
+        // A provider may add a new machine's tags one by one.
+        machines.retain(|it| !it.owner().is_empty() && !record.has_abandoned(it.owner()));
         let (own, all): (_, Vec<_>) = match record.restores {
             None => (&record.id, machines.iter().map(|it| it.owner().to_owned()).collect()),
             Some(_) => (
@@ -138,7 +139,7 @@ async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> 
 
 async fn hand_over(run: &mut Run) -> PhaseResult {
     let seed = provided(run.seed.take());
-    if run.restore.is_some() {
+    if !seed.is_founder().await? {
         seed.upload_state(&mut run.steps).await?;
     }
     seed.release(&mut run.steps).await?;

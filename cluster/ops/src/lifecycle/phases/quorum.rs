@@ -10,6 +10,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::lifecycle::run::{Run, provided};
 use crate::lifecycle::runner::{Phase, PhaseResult};
+use crate::login::check_is_founded;
 use crate::login::session::Session;
 
 pub(super) const REMOVE_OTHERS: Phase<Run> =
@@ -54,6 +55,7 @@ async fn repair_quorums(run: &mut Run) -> PhaseResult {
 async fn log_in(run: &mut Run) -> PhaseResult {
     let recovery = provided(run.recovery.as_ref());
     let session = Session::open(&run.file, std::slice::from_ref(&recovery.survivor)).await?;
+    check_is_founded(&run.file, &session).await?;
     session.save_context(&run.file, &mut run.record).await?;
     let slots = diagnosis::reads::group(&session.client, &run.file.control_plane()).await?.slots;
     for machine in recovery.others.iter().filter(|machine| machine.access == Access::Retired) {
