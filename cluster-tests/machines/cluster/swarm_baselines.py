@@ -1,4 +1,4 @@
-"""The trial `updates-versus-script`: patches with reboots and a Docker upgrade, by InfraKit and by Docker's documented steps."""
+"""The trial `updates-versus-script`: a Docker upgrade and patches with reboots, by InfraKit and by Docker's documented steps."""
 
 import time
 from statistics import median
@@ -62,38 +62,37 @@ def upgrade(server):
 
 
 def by_script(cluster):
-    """Returns the seconds of the patches and of the upgrade, and the packages between the two."""
+    """Returns the seconds of the upgrade and of the patches."""
     begin(cluster)
-    patching = seconds_by_hand(cluster, "security", patch)
-    patched = packages(cluster)
-    return patching, seconds_by_hand(cluster, "newer", upgrade), patched
+    return seconds_by_hand(cluster, "newer", upgrade), seconds_by_hand(cluster, "security", patch)
 
 
 def by_infrakit(cluster):
-    """Returns the same as `by_script`."""
-    spec = with_repository(begin(cluster), "security")
-    cluster.apply(spec)
-    with serving(cluster):
-        patching = seconds_to_patch(cluster, spec)
-    patched = packages(cluster)
+    """The upgrade is first, because it would wait for two minutes after the managers' reboots."""
     spec = upgraded_spec(cluster)
     with serving(cluster):
-        return patching, seconds_to_apply(cluster, spec), patched
+        upgrading = seconds_to_apply(cluster, spec)
+    spec = with_repository(spec, "security")
+    cluster.apply(spec)
+    with serving(cluster):
+        return upgrading, seconds_to_patch(cluster, spec)
 
 
 def updates_versus_script(cluster, rounds=1):
     own, script = [], []
     for _ in range(rounds):
+        installed = []
         for results, update in ((own, by_infrakit), (script, by_script)):
             cluster.delete()
             results.append(update(cluster))
             check(all(map(is_upgraded, cluster.servers())), "a machine has the old Docker")
-            say(f"{update.__name__}: patches {results[-1][0]:.0f} s, upgrade {results[-1][1]:.0f} s")
-        check(not (difference := own[-1][2] ^ script[-1][2]), f"the two have installed other patches: {sorted(difference)}")
+            installed.append(packages(cluster))
+            say(f"{update.__name__}: upgrade {results[-1][0]:.0f} s, patches {results[-1][1]:.0f} s")
+        check(not (difference := installed[0] ^ installed[1]), f"the two have installed other packages: {sorted(difference)}")
     cluster.delete()
 
     def compare(column):
         seconds, script_seconds = (median(it[column] for it in results) for results in (own, script))
         return f"{seconds:.0f} s, {seconds / script_seconds:.2f} times the script's {script_seconds:.0f} s"
 
-    return f"medians of {rounds}: patches {compare(0)}; Docker upgrade {compare(1)}; no request failed"
+    return f"medians of {rounds}: Docker upgrade {compare(0)}; patches {compare(1)}; no request failed"
