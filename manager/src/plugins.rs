@@ -35,9 +35,11 @@ mod validate;
 mod webhook;
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::Stream;
 use imbl::OrdMap;
 use model::GroupId;
 use model::intent::Task;
@@ -60,7 +62,6 @@ use crate::observability::telemetry;
 use crate::world::{
     AgentReply, AgentRequest, InstanceEvent, Listed, ListingError, Patches, Rejection, Upkeep, Work, World,
 };
-use events::Events;
 use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
@@ -94,6 +95,8 @@ pub(crate) struct Plugins {
     redacting: Arc<Semaphore>,
     metrics: Metrics,
 }
+
+type Events = Arc<tokio::sync::Mutex<Option<Pin<Box<dyn Stream<Item = spi::Event> + Send>>>>>;
 
 /// A plugin process as of its last handshake.
 #[derive(Clone)]

@@ -1,16 +1,11 @@
 //! The stream of events of an instance plugin.
 
-use std::pin::Pin;
-use std::sync::Arc;
-
-use futures_util::{Stream, StreamExt};
+use futures_util::StreamExt;
 use model::{InstanceId, PluginName};
 use spi::interface;
 
 use super::Plugins;
 use crate::world::InstanceEvent;
-
-pub(super) type Events = Arc<tokio::sync::Mutex<Option<Pin<Box<dyn Stream<Item = spi::Event> + Send>>>>>;
 
 /// Reads an event by its kind or the last part of its topic.
 fn instance_event(event: &spi::Event) -> InstanceEvent {
