@@ -59,10 +59,13 @@ def serving(cluster):
         yield requests
         cluster.until_healthy()
         until("all replicas answer again", lambda: sum(map(answers, servers)) == REPLICAS, 60)
-    check(all(requests), f"{requests.count(False)} of {len(requests)} requests failed")
+    failed = [number for number, is_answered in enumerate(requests) if not is_answered]
+    check(not failed, f"{len(failed)} of {len(requests)} requests failed, beginning with the numbers {failed[:10]}")
     check(cluster.identities() == machines, "a machine was replaced")
     cluster.databases.until_serving()
     cluster.docker("service", "rm", "web")
+    # The next such service must not count these replicas as its own.
+    until("no replica answers", lambda: not any(map(answers, servers)), 60)
 
 
 def docker_version(server):
