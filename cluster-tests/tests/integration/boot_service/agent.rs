@@ -80,7 +80,8 @@ async fn a_failed_step_is_rolled_back_and_stops_the_rollout_without_replacing_th
     std::fs::create_dir(scene.root.path().join("directory")).unwrap();
     scene.declare(&[("motd", "two"), ("directory", "text")]).await;
     shows(&scene.cluster, "events", "it is not a regular file").await;
-    assert_eq!(scene.read("motd").as_deref(), Some("one"));
+    // The agent may be in a second attempt, which it rolls back too.
+    scene.gets("motd", "one").await;
 
     std::fs::remove_dir(scene.root.path().join("directory")).unwrap();
     scene.cluster.expect(0, "rollout resume web");
