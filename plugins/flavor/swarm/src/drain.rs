@@ -17,7 +17,7 @@ use spi::{Class, Error, Finding};
 use tokio::sync::Mutex;
 
 use crate::engine::{Availability, Engine, Node, NodeSpec, Role, State, Tasks, Trouble};
-use crate::verdict::Who;
+use crate::verdict::{REMOVED_AFTER, Who};
 use crate::{convert, maintenance, pinning, quorum};
 
 /// How long a call works on it: callers wait for 15 s, and ask again.
@@ -234,8 +234,12 @@ impl<'a> Drain<'a> {
     }
 
     async fn steps(&self, who: &Who) -> Result<(), Error> {
+        let mut nodes = self.nodes().await?;
+        if who.among(&nodes).is_empty() {
+            tokio::time::sleep(REMOVED_AFTER).await;
+            nodes = self.nodes().await?;
+        }
         loop {
-            let nodes = self.nodes().await?;
             let found = who.among(&nodes);
             // The old node of a machine that has joined again goes first: it costs nothing.
             let next = found.iter().find(|it| it.state == State::Down).or(found.first());
@@ -258,6 +262,7 @@ impl<'a> Drain<'a> {
                 ));
             }
             self.step(node, &nodes).await?;
+            nodes = self.nodes().await?;
         }
     }
 

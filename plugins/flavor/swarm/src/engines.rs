@@ -17,7 +17,7 @@ use crate::engine::{Engine, Node, Role, State};
 use crate::overlays::Overlays;
 use crate::properties::Properties;
 use crate::rotation::Issued;
-use crate::verdict::Who;
+use crate::verdict::{Past, Who};
 use crate::{inheritance, link};
 
 /// What both flavors share.
@@ -38,10 +38,16 @@ pub(crate) struct Known {
     pub(crate) overlays: Overlays,
     /// Nodes of machines that were lost, by their ids.
     lost: Mutex<BTreeMap<String, Lost>>,
-    /// The links of the instances whose nodes have been in the Swarm.
-    joined: Mutex<BTreeSet<String>>,
+    sightings: Mutex<BTreeMap<Who, Sighting>>,
     /// The links of the instances that have nothing left to inherit.
     heirs: Mutex<BTreeSet<String>>,
+}
+
+/// What earlier lists have shown of an instance's node.
+#[derive(Default)]
+struct Sighting {
+    has_joined: bool,
+    missing_since: Option<Instant>,
 }
 
 /// How many of them are remembered. Then all are forgotten, and whoever is removed within 15 minutes of its making may count as
@@ -103,7 +109,7 @@ impl Known {
             issued: Issued::default(),
             overlays: Overlays::default(),
             lost: Mutex::default(),
-            joined: Mutex::default(),
+            sightings: Mutex::default(),
             heirs: Mutex::default(),
         }
     }
@@ -122,17 +128,21 @@ impl Known {
         }
     }
 
-    /// Whether the node of an instance is in the Swarm, or was when somebody asked before.
-    pub(crate) fn has_joined(&self, who: &Who, nodes: &[Node]) -> bool {
-        let Who::Link(link) = who else { return false };
-        let mut joined = self.joined.lock();
-        if !who.among(nodes).is_empty() {
-            if joined.len() >= MOST_JOINED {
-                joined.clear();
-            }
-            joined.insert(link.clone());
+    /// Records whether the list has the instance's node, and returns what all lists so far have shown.
+    pub(crate) fn observe(&self, who: &Who, nodes: &[Node], age: Option<Duration>) -> Past {
+        let mut sightings = self.sightings.lock();
+        if sightings.len() >= MOST_JOINED {
+            sightings.clear();
         }
-        joined.contains(link)
+        let sighting = sightings.entry(who.clone()).or_default();
+        if nodes.iter().any(|node| who.is_node(node)) {
+            // A successor can have the same address, and has still to join.
+            *sighting = Sighting { has_joined: matches!(who, Who::Link(_)), missing_since: None };
+        } else {
+            sighting.missing_since.get_or_insert_with(Instant::now);
+        }
+        let missing_for = sighting.missing_since.map(|since| since.elapsed()).unwrap_or_default();
+        Past { age, has_joined: sighting.has_joined, missing_for }
     }
 
     /// Takes the nodes of those out of the Swarm that were there before this instance, and are down: nobody drains a machine

@@ -23,7 +23,7 @@ use crate::properties::Properties;
 use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
-use crate::verdict::{Past, Who, judge};
+use crate::verdict::{Who, judge};
 use crate::{
     address_pool, hardware, inheritance, maintenance, node_labels, pinning, prune, reconnect, volumes,
     workloads,
@@ -334,10 +334,7 @@ impl Flavors for Nodes {
             reconnect::contact(&known.engine, &who, &nodes);
         }
         let age = link::created(&instance.tags).map(|at| jiff::Timestamp::now().duration_since(at));
-        let past = Past {
-            age: age.and_then(|age| Duration::try_from(age).ok()),
-            has_joined: known.has_joined(&who, &nodes),
-        };
+        let past = known.observe(&who, &nodes, age.and_then(|age| Duration::try_from(age).ok()));
         let verdict = judge(self.role, &who, &nodes, past);
         if let (true, Health::Healthy, Who::Link(link)) = (self.engines.config.rotate, verdict.health, &who) {
             known.rotate(link).await;

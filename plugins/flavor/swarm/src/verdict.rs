@@ -11,7 +11,7 @@ use crate::engine::{Node, Role, State};
 use crate::link;
 
 /// By what the node of an instance is known.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Who {
     Link(String),
     /// Of an instance that was not made here, such as one that was adopted: its logical id.
@@ -83,6 +83,9 @@ impl<'a> NodeIndex<'a> {
 /// How long a machine may take to join, with the installation of an engine.
 pub(crate) const JOINS_WITHIN: Duration = Duration::from_secs(15 * 60);
 
+/// How long a node must be missing before it counts as removed. While a manager's engine restarts, a list can lack a node.
+pub(crate) const REMOVED_AFTER: Duration = Duration::from_secs(4);
+
 /// What is known of an instance, beside the nodes that there are.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Past {
@@ -90,6 +93,8 @@ pub(crate) struct Past {
     pub(crate) age: Option<Duration>,
     /// Its node was in the Swarm before.
     pub(crate) has_joined: bool,
+    /// For how long every list has lacked its node.
+    pub(crate) missing_for: Duration,
 }
 
 /// The health of an instance.
@@ -118,14 +123,19 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
                  matches it to a node), and its logical ID is missing or is not an IP address";
             verdict(Health::Unknown, message.to_owned())
         }
+        None if !past.has_joined && past.age.is_none_or(|age| age <= JOINS_WITHIN) => {
+            verdict(Health::Unknown, "the instance has not joined the Swarm yet".to_owned())
+        }
+        None if past.missing_for < REMOVED_AFTER => {
+            verdict(Health::Unknown, "the Swarm's latest list lacks the instance's node".to_owned())
+        }
         None if past.has_joined => {
             verdict(Health::Unhealthy, "the instance's node was removed from the Swarm".to_owned())
         }
-        None if past.age.is_some_and(|age| age > JOINS_WITHIN) => verdict(
+        None => verdict(
             Health::Unhealthy,
             "the instance is not a Swarm node: it never joined, or was removed".to_owned(),
         ),
-        None => verdict(Health::Unknown, "the instance has not joined the Swarm yet".to_owned()),
     }
 }
 
@@ -195,7 +205,8 @@ mod tests {
     use crate::fake;
 
     fn said(role: Role, nodes: &[Node], age: u64) -> (Health, String) {
-        let past = Past { age: Some(Duration::from_secs(age)), has_joined: false };
+        let past =
+            Past { age: Some(Duration::from_secs(age)), has_joined: false, missing_for: REMOVED_AFTER };
         let verdict = judge(role, &Who::Link("x".into()), nodes, past);
         (verdict.health, verdict.message)
     }
@@ -251,7 +262,8 @@ mod tests {
         assert_eq!(unknown.health, Health::Unknown, "nobody knows since when");
         assert_eq!(judge(Role::Worker, &Who::Nobody, &others, Past::default()).health, Health::Unknown);
         // Whoever was there has not to join: it runs its containers on, and no manager knows of them.
-        let removed = Past { age: Some(Duration::from_secs(60)), has_joined: true };
+        let removed =
+            Past { age: Some(Duration::from_secs(60)), has_joined: true, missing_for: REMOVED_AFTER };
         let removed = judge(Role::Worker, &Who::Link("x".into()), &others, removed);
         assert_eq!(removed.health, Health::Unhealthy, "{}", removed.message);
     }

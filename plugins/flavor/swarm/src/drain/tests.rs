@@ -43,6 +43,18 @@ async fn a_node_leaves_whatever_goes_wrong() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_one_list_lacks_is_still_drained() {
+    let fake = three_managers_and_a_worker();
+    let worker = fake.world().nodes.pop().expect("the worker");
+    let returns = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        fake.world().nodes.push(worker);
+    };
+    assert_eq!(tokio::join!(drained(&fake, "w"), returns).0, Ok(()));
+    assert_eq!(fake.ids().concat(), "123");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_rests_stays_in_the_swarm_and_gets_tasks_again() {
     for link in ["w", "b"] {
         let fake = three_managers_and_a_worker();

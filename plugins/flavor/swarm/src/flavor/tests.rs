@@ -101,7 +101,7 @@ async fn the_engine_of_the_first_manager_need_not_run_before_its_machine() {
     assert_eq!(error.class, Class::Unavailable);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_token_is_in_the_script_alone_and_replaced_after_use() {
     let fake = Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)]));
     let workers = flavor(Role::Worker, &fake);
@@ -127,8 +127,16 @@ async fn a_token_is_in_the_script_alone_and_replaced_after_use() {
     assert_eq!(fake.world().rotated, [Role::Worker]);
     assert_eq!(health(&a).await, Health::Healthy);
     assert_eq!(fake.world().rotated.len(), 1, "once is enough");
-    fake.world().nodes.retain(|it| it.id != "2");
-    tokio::time::sleep(Duration::from_millis(1100)).await;
+    let all = fake.world().nodes.clone();
+    for _ in 0..3 {
+        fake.world().nodes.clone_from(&all);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(health(&a).await, Health::Healthy);
+        fake.world().nodes.retain(|it| it.id != "2");
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(health(&a).await, Health::Unknown, "one list is no proof");
+    }
+    tokio::time::sleep(crate::verdict::REMOVED_AFTER).await;
     assert_eq!(health(&a).await, Health::Unhealthy, "it was removed, and has not to join any more");
     fake.is_away(true);
     tokio::time::sleep(Duration::from_millis(1100)).await;
