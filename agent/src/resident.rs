@@ -1,5 +1,6 @@
 //! `infrakit agent`: the service that keeps a running machine at its steps. It only dials out, and changes nothing without managers.
 
+mod accounts;
 mod backups;
 mod components;
 mod edits;
@@ -46,7 +47,8 @@ pub async fn apply(state_dir: &Path, steps: &str) -> Result<(), Error> {
 
 /// Removes everything that steps have added, except components.
 pub async fn undo(state_dir: &Path) -> Result<(), Error> {
-    Machine::open(state_dir)?.remove_all().await
+    let of_users = Machine::open_access(state_dir)?.remove_all().await;
+    Machine::open(state_dir)?.remove_all().await.and(of_users)
 }
 
 /// Applies the steps of the cluster's network once, so that a booting machine can reach the other nodes.
@@ -83,6 +85,7 @@ pub async fn run(state_dir: &Path) -> Result<Infallible, Error> {
     let mut agent = Agent {
         state_dir,
         network: Machine::open_network(state_dir)?,
+        access: Machine::open_access(state_dir)?,
         generation: worker.generation(),
         status: &status,
         assignments,
@@ -90,6 +93,7 @@ pub async fn run(state_dir: &Path) -> Result<Infallible, Error> {
         version: String::new(),
         converged_at: Instant::now(),
         network_failure: String::new(),
+        access_failure: String::new(),
     };
     tokio::select! {
         result = worker.run() => result,
@@ -101,6 +105,7 @@ pub async fn run(state_dir: &Path) -> Result<Infallible, Error> {
 struct Agent<'a> {
     state_dir: &'a Path,
     network: Machine,
+    access: Machine,
     /// The lineage and the log index of the latest assignment with steps.
     generation: (u32, u64),
     /// The worker's part of the report.
@@ -111,6 +116,7 @@ struct Agent<'a> {
     version: String,
     converged_at: Instant,
     network_failure: String,
+    access_failure: String,
 }
 
 impl Agent<'_> {
@@ -137,7 +143,11 @@ impl Agent<'_> {
             version: self.version.clone(),
             lineage: self.generation.0,
             index: self.generation.1,
-            network_failure: self.network_failure.clone(),
+            network_failure: [&self.access_failure, &self.network_failure]
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .cloned()
+                .unwrap_or_default(),
             ..status.borrow_and_update().clone()
         };
         let assignment = tokio::select! {
@@ -157,11 +167,16 @@ impl Agent<'_> {
         if enrollment != *known {
             enrollment.write(self.state_dir)?;
         }
+        if !assignment.access.is_empty() {
+            let apply =
+                async { self.access.apply(&accounts::expand_homes(parse_steps(&assignment.access)?)?).await };
+            self.access_failure = apply.await.err().map(|error| error.warn()).unwrap_or_default();
+        }
         if !assignment.network.is_empty() {
             let applied = self.network.apply(&parse_steps(&assignment.network)?).await;
             self.network_failure = applied.err().map(|error| error.warn()).unwrap_or_default();
         }
-        if !assignment.steps.is_empty() {
+        if !assignment.steps.is_empty() || !assignment.access.is_empty() {
             self.generation = generation;
         }
         self.version.clone_from(&assignment.version);

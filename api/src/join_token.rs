@@ -46,6 +46,16 @@ impl fmt::Display for Fingerprint {
     }
 }
 
+impl FromStr for Fingerprint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let bytes =
+            BASE32_NOPAD.decode(text.to_uppercase().as_bytes()).ok().and_then(|it| it.try_into().ok());
+        bytes.map(Self).ok_or_else(|| "not the fingerprint of a certificate authority".to_owned())
+    }
+}
+
 /// Where a token is read from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenFrom {
@@ -133,12 +143,12 @@ impl FromStr for JoinToken {
         let (authority, secret) =
             text.trim().strip_prefix(PREFIX).and_then(|rest| rest.split_once('-')).ok_or_else(bad)?;
         let decode = |part: &str| BASE32_NOPAD.decode(part.to_uppercase().as_bytes()).map_err(|_| bad());
-        let authority = <[u8; 32]>::try_from(decode(authority)?).map_err(|_| bad())?;
+        let authority = authority.parse().map_err(|_| bad())?;
         let secret = decode(secret)?;
         if secret.len() != 16 {
             return Err(bad());
         }
-        Ok(Self { authority: Fingerprint(authority), secret: Secret::new(secret) })
+        Ok(Self { authority, secret: Secret::new(secret) })
     }
 }
 

@@ -325,10 +325,11 @@ pub(crate) enum Verb {
     /// Values are stored encrypted, passed to the plugin whose properties reference them, and never printed.
     #[command(subcommand, visible_alias = "secrets")]
     Secret(secret::SecretVerb),
-    /// Print a short-lived admin kubeconfig for a Kubernetes cluster
+    /// Print a kubeconfig for a Kubernetes cluster, which works without infrakit
     ///
-    /// The kubeconfig has a client certificate in the Kubernetes group `kubeadm:cluster-admins`. The certificate
-    /// cannot be revoked before it expires. The command requires the admin role.
+    /// For a `cluster`, the kubeconfig has your own rights, and stops working when your login is revoked. For other groups, and
+    /// through a manager's local socket, it needs the admin role, has a certificate in the Kubernetes group
+    /// `kubeadm:cluster-admins`, and cannot be revoked before it expires.
     Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Manage the Terraform states that the managers store
     #[command(subcommand)]

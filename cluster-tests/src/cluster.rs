@@ -506,6 +506,7 @@ impl Cluster {
             secret: token.secret.expose().to_vec(),
             name: name.to_owned(),
             csr: request.der().to_vec(),
+            id_token: String::new(),
         };
         let reply = self.client().call(async |c| c.access().login(asked.clone()).await).await?;
         Ok(request.granted(reply.certificate, reply.trusted))

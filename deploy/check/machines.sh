@@ -142,6 +142,11 @@ suite_cluster_upkeep() {
     cluster_trials digitalocean swarm 1+1 no-secrets delete
 }
 
+suite_cluster_people() {
+    cluster_trials hetzner kubernetes 3+1 people pipeline delete
+    cluster_trials ssh swarm 3+1 people delete
+}
+
 suite_drills() {
     cluster_trials hetzner kubernetes 3+1 drill
     cluster_trials aws swarm 3+1 drill

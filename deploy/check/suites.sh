@@ -21,8 +21,10 @@ suite released          scripts 'python3-venv openssh-client faketime iproute2' 
 suite docs              scripts python3-venv vendor-sdks
 suite installer         scripts 'python3-venv openssl xz-utils' vendor-sdks
 suite smoke             scripts "haproxy $BROWSER_PACKAGES" 'moto browser'
+suite people            scripts "openssh-client $BROWSER_PACKAGES" browser
 
 suite web               all "ansible-core $BROWSER_PACKAGES" 'browser prometheus'
+suite oidc              all "openssh-client $BROWSER_PACKAGES" 'browser vault'
 suite cloud-init        all "$(echo python3-{configobj,jinja2,jsonpatch,jsonschema,requests,yaml})" cloud-init
 suite packaging         all '' prometheus
 suite prometheus        all '' prometheus
@@ -67,6 +69,7 @@ suite cluster-data      all "$CLUSTER_PACKAGES git" 'moto lab vendor-sdks releas
 suite cluster-disasters all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-trials    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-upkeep    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite cluster-people    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite drills            all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 VM_PACKAGES="$LAB_PACKAGES openssh-client mmdebstrap libfaketime e2fsprogs"
 suite vms-debian-13     all "$VM_PACKAGES" 'moto lab qemu'

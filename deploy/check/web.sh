@@ -18,5 +18,18 @@ run_web_tests() { # arguments of pytest
 }
 
 suite_web() {
-    run_web_tests cluster-tests/web
+    run_web_tests cluster-tests/web --ignore cluster-tests/web/test_oidc.py
+}
+
+suite_people() {
+    run_web_tests cluster-tests/web/test_people.py
+}
+
+need_vault() {
+    need_conda_packages "${cache:?}/conda-vault" vault=2.0.1 || cannot_run "needs micromamba, to install Vault from conda-forge"
+    PATH=$PATH:$cache/conda-vault/bin
+}
+
+suite_oidc() {
+    run_web_tests cluster-tests/web/test_oidc.py
 }

@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 use raft::Replica;
 
+pub use auth::id_token::IssuerMetadata;
 pub use boot::programs::find as find_program;
 pub use clock::Clock;
 pub use daemon::{Running, start, start_paused, start_with};

@@ -12,6 +12,7 @@ mod events;
 mod external_grpc;
 mod flavor;
 mod forward;
+mod grants;
 mod group;
 mod image_commits;
 mod instances;
@@ -21,6 +22,7 @@ mod member;
 mod mux;
 mod node;
 mod object;
+mod oidc_login;
 mod overview;
 mod package_sources;
 mod pages;
@@ -72,6 +74,7 @@ use tonic::{Request, Response, Status};
 
 use crate::about::About;
 use crate::auth::Principal;
+use crate::auth::id_token::IssuerKeys;
 use crate::clock::Clock;
 use crate::controllers::Assessments;
 use crate::managers::dial::Secure;
@@ -125,6 +128,8 @@ pub(crate) struct ServiceParts {
     image_warnings: watch::Sender<BTreeMap<GroupId, String>>,
     overviews: Arc<overview::Shared>,
     session_rate: Arc<session_rate::SessionRate>,
+    granted: watch::Sender<grants::Granted>,
+    issuer_keys: IssuerKeys,
     /// Permits for `why` and `doctor`. Inventories have their own, because they wait while a plugin is down.
     diagnosing: Arc<Semaphore>,
     discovering: Arc<Semaphore>,
@@ -160,6 +165,8 @@ impl Service {
             image_warnings: watch::Sender::default(),
             overviews: Arc::default(),
             session_rate: Arc::default(),
+            granted: watch::Sender::default(),
+            issuer_keys: IssuerKeys::default(),
             discovering: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),
             diagnosing: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),
         }))
@@ -293,6 +300,11 @@ impl Service {
 /// The authenticated caller.
 fn principal<T>(request: &Request<T>) -> Actor {
     Actor(request.extensions().get::<Principal>().map_or("anonymous", |principal| &principal.name).to_owned())
+}
+
+/// The ID of the caller's token. A user of the local socket has none.
+fn token_of<T>(request: &Request<T>) -> Option<TokenId> {
+    Some(request.extensions().get::<Principal>()?.login.as_ref()?.token.clone())
 }
 
 /// The role of the caller.

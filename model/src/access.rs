@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crate::ids::{Generation, GroupId, InstanceId, LogIndex, Slot};
 use crate::time::{Millis, Timestamp};
 
+use types::cluster::{Person, Rights, UserRole};
 pub use types::secret::{self, Secret, redaction};
 
 /// A role. Each user role includes the ones before it; the last is for managers only.
@@ -37,6 +38,14 @@ impl Role {
             Role::Admin => "admin",
             Role::Manager => "manager",
         }
+    }
+}
+
+impl From<&Rights> for Role {
+    /// The role of a person's login. The role `operator` can run scripts as root, so an operator from the cluster's file is a viewer
+    /// with some further calls instead.
+    fn from(rights: &Rights) -> Self {
+        if rights.is_admin() { Role::Admin } else { Role::Viewer }
     }
 }
 
@@ -185,6 +194,32 @@ pub struct LoginRules {
     pub only_resizes: bool,
     /// Set if the token is a session of the dashboard.
     pub session: Option<Session>,
+    /// Since feature level 5.
+    pub owner: Option<Owner>,
+}
+
+/// The person from the cluster's file with whose access a token ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Owner {
+    pub person: Person,
+    /// The person's current rights, if this is their own login. `None` for a token that the person has created.
+    pub rights: Option<Rights>,
+    /// The user's `Expires`, or the end of an OIDC login.
+    pub until: Option<Timestamp>,
+    /// The name of the person who created this invitation. Until it is used, it ends with that person's access too.
+    pub inviter: Option<String>,
+}
+
+impl Owner {
+    /// The owner of a person's own login. The state machine fills in the rest.
+    pub fn of_login(person: Person) -> Self {
+        Self { person, rights: Some(Rights::default()), until: None, inviter: None }
+    }
+
+    /// The owner of a token that is created with this one.
+    pub fn inherited(&self) -> Self {
+        Self { rights: None, inviter: None, ..self.clone() }
+    }
 }
 
 /// A session of the dashboard. It is a single-use token, whose secret is the link that opens the session.
@@ -275,7 +310,10 @@ impl Token {
             return Err(BadToken::Used);
         }
         let login_has_ended = self.single_login().is_some_and(|it| now >= it.at + self.login_lifetime());
-        if self.expires.is_some_and(|end| now >= end) && self.used.is_none() || login_has_ended {
+        if self.expires.is_some_and(|end| now >= end) && self.used.is_none()
+            || login_has_ended
+            || self.has_owner_expired(now)
+        {
             return Err(BadToken::Expired);
         }
         if let (Newcomer::Manager { instance, .. }, Some(bound)) = (whom, &self.instance)
@@ -284,6 +322,31 @@ impl Token {
             return Err(BadToken::OtherInstance);
         }
         Ok(())
+    }
+
+    /// When the access of the token's owner ends.
+    pub fn owner_until(&self) -> Option<Timestamp> {
+        self.login_rules.owner.as_ref()?.until
+    }
+
+    pub fn has_owner_expired(&self, now: Timestamp) -> bool {
+        self.owner_until().is_some_and(|end| now >= end)
+    }
+
+    /// The rights of the person whose own login this is.
+    pub fn personal_rights(&self) -> Option<&Rights> {
+        self.login_rules.owner.as_ref()?.rights.as_ref()
+    }
+
+    /// Whether it is the login of someone whom the cluster's file makes an operator of the whole cluster.
+    pub fn is_of_cluster_operator(&self) -> bool {
+        self.personal_rights().is_some_and(|it| it.role == Some(UserRole::Operator))
+    }
+
+    /// What the token's holder may do in the cluster's Kubernetes.
+    pub fn kubernetes_rights(&self) -> Option<Rights> {
+        let is_admin = self.role == Role::Admin && self.login_rules.session.is_none();
+        self.personal_rights().cloned().or_else(|| is_admin.then(|| Rights::of(UserRole::Admin)))
     }
 
     /// How long a login with this token is valid.
@@ -303,6 +366,9 @@ impl Token {
 
     /// Whether no credentials issued with it can be valid any longer.
     pub(crate) fn is_forgotten(&self, now: Timestamp) -> bool {
+        if self.has_owner_expired(now) {
+            return true;
+        }
         if let Some(end) = self.session_end() {
             return now >= end || self.used.is_none() && self.expires.is_some_and(|link_end| now >= link_end);
         }

@@ -135,6 +135,10 @@ pub enum Change {
         name: StateName,
         step: Step,
     },
+    /// Record that the author is about to get secrets, such as the backup key. Since feature level 5.
+    Disclose {
+        what: String,
+    },
     /// Make this the cluster's backup key, unless it has one.
     UseBackupKey {
         key: Secret,

@@ -253,6 +253,10 @@ kinds! {
     TerraformStateRemoved,
     /// An administrator fetched a copy of the key that encrypts the cluster's backups.
     BackupKeyExported,
+    /// An administrator fetched the backup key, or the managers' whole state, over the network.
+    SecretsDisclosed,
+    /// An entry of a cluster's `Access.Users` was added, changed or removed, or `Access.OIDC` was changed.
+    AccessChanged,
 }
 
 impl Kind {

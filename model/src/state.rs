@@ -29,6 +29,7 @@ mod object_resize;
 mod object_state;
 mod objects;
 mod order;
+mod people;
 mod protection;
 mod prune;
 mod rebuild;
@@ -262,6 +263,9 @@ impl State {
             Change::SetMemberRole { nodes, role } => self.set_member_role(context, nodes, *role),
             Change::Lead { node } => self.lead(context, *node),
             Change::Duplicate { node } => self.duplicate(context, *node),
+            Change::CreateToken(new) if new.login_rules.owner.is_some() => {
+                self.atomically(context, |it, context| accepted(it.create_token(context, new)))
+            }
             Change::CreateToken(new) => self.create_token(context, new),
             Change::RevokeToken { id } => self.revoke_token(context, id),
             Change::Login { token, name, key } => self.log_in(context, token, name, key),
@@ -274,6 +278,10 @@ impl State {
                 self.change_variables(context, changes, *if_version)
             }
             Change::Terraform { name, step } => self.change_terraform(context, name, step),
+            Change::Disclose { what } => {
+                context.emit(None, crate::event::Kind::SecretsDisclosed, format!("{what} was fetched"));
+                Answer::Done
+            }
             Change::UseBackupKey { key, export } => self.use_backup_key(context, key, *export),
         }
     }

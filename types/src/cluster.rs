@@ -7,6 +7,7 @@ mod image_source;
 mod maintenance;
 mod mesh;
 mod node;
+mod people;
 mod pool;
 mod ranges;
 mod webhook;
@@ -24,6 +25,7 @@ pub use capacity::RangeShortage;
 pub use image_source::ImageSource;
 pub use maintenance::Maintenance;
 pub use mesh::{MESH_DEVICE, MESH_PORT, MESH_SECRET, MeshHost};
+pub use people::{Issuer, OidcIdentity, People, Person, Rights, User, UserRole, is_secure_url, is_user_name};
 pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};
 pub use webhook::Webhook;
 
@@ -55,6 +57,8 @@ pub struct Cluster {
     pub provider: Provider,
     pub control_plane: NodePool,
     pub has_load_balancer: bool,
+    /// `ControlPlane.Address`: a DNS name or an IP address that the user points at the APIs.
+    pub address: Option<String>,
     pub workers: Vec<NodePool>,
     pub access: Access,
     /// `None` for `Backups: none`.
@@ -99,6 +103,7 @@ pub struct Provider {
 pub struct Access {
     /// Public keys, and paths of files with public keys.
     pub ssh_keys: Vec<String>,
+    pub people: People,
     /// What may reach SSH and the APIs.
     pub from: Vec<IpNet>,
     /// TCP ports of workloads, which are open to the internet.
@@ -170,6 +175,11 @@ impl Cluster {
         node::read(properties.get("Node"), &properties);
         let control_plane = properties.get("ControlPlane");
         Self {
+            access: Access::read(
+                properties.get("Access").required(),
+                orchestrator.kubernetes_version().is_some(),
+            ),
+            address: read_address(&control_plane.get("Address")),
             maintenance: Maintenance::read(properties.get("Maintenance"), orchestrator.kubernetes_version()),
             orchestrator,
             flavor: properties.get("Kubernetes").or(properties.get("Swarm")).get("Properties").map(),
@@ -184,7 +194,6 @@ impl Cluster {
                 .into_iter()
                 .map(|(name, pool)| NodePool::read_workers(name, pool, &properties))
                 .collect(),
-            access: Access::read(properties.get("Access").required()),
             backups: Backups::read(properties.get("Backups")),
             notifications: Webhook::read_all(&properties.get("Notifications")),
             resolved: stored.get("Resolved").tags(),
@@ -230,6 +239,8 @@ impl Cluster {
     pub fn has_fields_of_level_5(&self) -> bool {
         self.maintenance.is_some()
             || self.provider.mesh.is_some()
+            || self.address.is_some()
+            || !self.access.people.is_empty()
             || self.pools().any(|pool| pool.node.iter().any(Value::is_object))
     }
 
@@ -350,9 +361,34 @@ impl Provider {
     }
 }
 
+fn read_address(field: &Field<'_>) -> Option<String> {
+    let address = field.text()?.trim_end_matches('.').to_ascii_lowercase();
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
+    };
+    let is_name = address.len() <= 253
+        && address.split('.').all(is_label)
+        && address.rsplit('.').next().is_some_and(|it| it.parse::<u64>().is_err());
+    if !is_name && address.parse::<std::net::IpAddr>().is_err() {
+        field.wrong("this is neither a DNS name nor an IP address", "write it without a scheme and a port");
+        return None;
+    }
+    Some(address)
+}
+
 impl Access {
-    fn read(access: Field<'_>) -> Self {
-        let access = access.with_only(&["SSHKey", "From", "PublicPorts"]);
+    /// Why the cluster needs [`Access::has_permanent_key`].
+    pub const NO_PERMANENT_KEY: &str = "no admin would have an SSH key that does not expire";
+
+    /// Whether someone can always log in to the machines.
+    pub fn has_permanent_key(&self) -> bool {
+        !self.ssh_keys.is_empty() || self.people.permanent_keys().next().is_some()
+    }
+
+    fn read(access: Field<'_>, is_kubernetes: bool) -> Self {
+        let access = access.with_only(&["SSHKey", "Users", "OIDC", "From", "PublicPorts"]);
         let list = |name: &str, limit: usize| {
             let mut items = access.get(name).items();
             if items.len() > limit {
@@ -374,11 +410,14 @@ impl Access {
         from.dedup();
         public_ports.sort_unstable();
         public_ports.dedup();
-        let keys = access.get("SSHKey").required();
+        let keys = access.get("SSHKey");
         let ssh_keys = if keys.value.is_array() { keys.texts() } else { Vec::from_iter(keys.text()) };
-        if keys.value.is_array() && ssh_keys.is_empty() {
-            keys.wrong("the list has no key", "add a public key, or its path");
+        let read = Self { ssh_keys, people: People::read(&access, is_kubernetes), from, public_ports };
+        if !read.has_permanent_key() && !access.is_absent() {
+            let remedy =
+                "keep an admin with an SSHKey and without Expires in Access.Users, or set Access.SSHKey";
+            access.wrong(Self::NO_PERMANENT_KEY, remedy);
         }
-        Self { ssh_keys, from, public_ports }
+        read
     }
 }

@@ -124,6 +124,9 @@ pub const MAX_LOGINS: usize = 100;
 /// The maximum number of dashboard sessions of one token. A further one replaces an unused link, or else the oldest session.
 pub const MAX_SESSIONS: usize = 100;
 
+/// The maximum number of OIDC logins of one person or pipeline. A further one replaces the oldest.
+pub const MAX_OIDC_LOGINS: usize = 50;
+
 /// The maximum number of tokens in a cluster, not counting dashboard sessions.
 pub const MOST_TOKENS: usize = 1000;
 

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde_json::{Map, Value};
-use spi::ssh_keys::AuthorizedKey;
+use spi::ssh_keys::{AuthorizedKey, Fingerprint};
 
 /// `authorized_keys` with the `wanted` lines. `owned` has every line that a step has ever had. A key is recognized whatever its options
-/// and its comment are.
+/// and its comment are. The lines of a cluster's users stay.
 pub(super) fn authorized_keys(current: &[u8], owned: &BTreeSet<String>, wanted: &[String]) -> Vec<u8> {
-    let key_in = |line: &[u8]| AuthorizedKey::parse(&String::from_utf8_lossy(line)).ok().map(|it| it.key);
+    let key_in = |line: &[u8]| entry_in(line).filter(|it| !it.is_of_user()).map(|it| it.key);
     let owned = Vec::from_iter(owned.iter().filter_map(|line| key_in(line.as_bytes())));
     let mut edited = Vec::from_iter(wanted.iter().flat_map(|line| format!("{line}\n").into_bytes()));
     for line in current.split_inclusive(|byte| *byte == b'\n') {
@@ -18,6 +18,28 @@ pub(super) fn authorized_keys(current: &[u8], owned: &BTreeSet<String>, wanted: 
         }
     }
     edited
+}
+
+/// `authorized_keys` with the `wanted` lines as those of the cluster's users. They come last, because the other keys come first.
+pub(super) fn user_keys(current: &[u8], wanted: &[String]) -> Vec<u8> {
+    let lines = current.split_inclusive(|byte| *byte == b'\n');
+    let mut edited =
+        Vec::from_iter(lines.filter(|it| !entry_in(it).is_some_and(|it| it.is_of_user()))).concat();
+    if !wanted.is_empty() && edited.last().is_some_and(|byte| *byte != b'\n') {
+        edited.push(b'\n');
+    }
+    edited.extend(wanted.iter().flat_map(|line| format!("{line}\n").into_bytes()));
+    edited
+}
+
+/// The fingerprints of the keys in `authorized_keys`.
+pub(super) fn fingerprints(text: &[u8]) -> BTreeSet<String> {
+    let entries = text.split(|byte| *byte == b'\n').filter_map(entry_in);
+    entries.filter_map(|it| Some(Fingerprint::of(&it.key)?.to_string())).collect()
+}
+
+fn entry_in(line: &[u8]) -> Option<AuthorizedKey> {
+    AuthorizedKey::parse(&String::from_utf8_lossy(line.trim_ascii())).ok()
 }
 
 pub(super) fn entry_name(entry: &str) -> &str {
@@ -65,5 +87,24 @@ mod tests {
         let edited = authorized_keys(&current, &owned, &wanted);
         assert_eq!(edited, [wanted[0].as_bytes(), b"\n", &kept].concat());
         assert_eq!(authorized_keys(&edited, &owned, &wanted), edited);
+    }
+
+    #[test]
+    fn a_key_that_moves_to_a_user_stays_until_that_user_is_removed() {
+        let key = PublicKey::ed25519([7; 32]).to_string();
+        let of_user =
+            [AuthorizedKey::parse(&key).unwrap().of_user("ann", Some("20270131235959")).to_string()];
+        let owned = BTreeSet::from([key.clone()]);
+        let both = user_keys(format!("{key}\n# no line end").as_bytes(), &of_user);
+        assert_eq!(
+            authorized_keys(&both, &owned, std::slice::from_ref(&key)),
+            both,
+            "neither step undoes the other"
+        );
+        let moved = authorized_keys(&both, &owned, &[]);
+        assert_eq!(moved, format!("# no line end\n{}\n", of_user[0]).into_bytes());
+        assert_eq!(user_keys(&moved, &of_user), moved);
+        assert_eq!(fingerprints(&moved), fingerprints(&both));
+        assert_eq!(user_keys(&moved, &[]), b"# no line end\n");
     }
 }

@@ -9,17 +9,21 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use spi::steps::{Content, Step, digest};
+use template::shell_quote;
 
 use super::edits;
+use super::enrollment::is_service;
 use super::files::{Entry, read, replace};
 use super::record::Stored;
 use super::script::run_script;
 use crate::console;
 use crate::error::{Error, cannot_use};
 
-/// The `ssh` plugin's reset knows both names too.
+/// The `ssh` plugin's reset knows these names too.
 const RECORD: &str = "step-agent-record";
 const NETWORK_RECORD: &str = "step-agent-network";
+const ACCESS_RECORD: &str = "step-agent-access";
+const END_SESSIONS: &str = include_str!("end_sessions.sh");
 const DEFAULT_MODE: u32 = 0o644;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -41,6 +45,9 @@ struct Claim {
     reload: String,
     /// The file may have changed since `reload` last succeeded.
     needs_reload: bool,
+    /// The fingerprints of removed SSH keys whose sessions may still be open.
+    #[serde(default)]
+    removed_keys: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -49,6 +56,8 @@ enum Undo {
     File(Option<Entry>),
     /// Every line that the step has had. A removed key stays here, because some providers run the user data again at each boot.
     Keys(BTreeSet<String>),
+    /// The step's lines are marked.
+    UserKeys,
     /// The names of the step's entries in each list.
     Entries(BTreeMap<String, BTreeSet<String>>),
     Parameter(String),
@@ -89,6 +98,7 @@ impl Undo {
                 }
                 Self::Keys(owned)
             }
+            (Content::UserKeys(_), _) => Self::UserKeys,
             (Content::JsonLists(lists), before) => {
                 let mut owned = entry_names(lists);
                 if let Some(Self::Entries(earlier)) = before {
@@ -133,6 +143,8 @@ impl Undo {
                 edited(edits::authorized_keys(bytes, owned, lines))
             }
             (Self::Keys(owned), _) => edited(edits::authorized_keys(bytes, owned, &[])),
+            (Self::UserKeys, Some(Content::UserKeys(lines))) => edited(edits::user_keys(bytes, lines)),
+            (Self::UserKeys, _) => edited(edits::user_keys(bytes, &[])),
             (Self::Entries(owned), Some(Content::JsonLists(lists))) => {
                 edited(edits::json_lists(bytes, owned, lists)?)
             }
@@ -144,16 +156,27 @@ impl Undo {
 
 pub(super) struct Machine {
     record: Stored<Record>,
+    /// False where the files are not those that this machine's sshd reads.
+    ends_sessions: bool,
 }
 
 impl Machine {
     pub(super) fn open(state_dir: &Path) -> Result<Self, Error> {
-        Ok(Self { record: Stored::open(state_dir.join(RECORD))? })
+        Self::with_record(state_dir, RECORD)
     }
 
     /// For the steps that come from the cluster, which change independently of the template's.
     pub(super) fn open_network(state_dir: &Path) -> Result<Self, Error> {
-        Ok(Self { record: Stored::open(state_dir.join(NETWORK_RECORD))? })
+        Self::with_record(state_dir, NETWORK_RECORD)
+    }
+
+    /// For the steps about the cluster's users. The failure of another step must not bring a removed user back.
+    pub(super) fn open_access(state_dir: &Path) -> Result<Self, Error> {
+        Self::with_record(state_dir, ACCESS_RECORD)
+    }
+
+    fn with_record(state_dir: &Path, name: &str) -> Result<Self, Error> {
+        Ok(Self { record: Stored::open(state_dir.join(name))?, ends_sessions: is_service(state_dir) })
     }
 
     /// The digest of the machine's steps, or nothing if it has never applied any.
@@ -197,6 +220,7 @@ impl Machine {
     pub(super) async fn remove_all(&mut self) -> Result<(), Error> {
         self.record.claims.values_mut().for_each(|claim| claim.reload.clear());
         self.record.applied = None;
+        self.ends_sessions = false;
         self.converge(&[]).await.pop().map_or(Ok(()), |(_, error)| Err(error))
     }
 
@@ -224,12 +248,14 @@ impl Machine {
     fn claim_for(&self, step: &Step) -> io::Result<Claim> {
         let before = self.record.claims.get(&step.path).cloned();
         let needs_reload = before.as_ref().is_some_and(|claim| claim.needs_reload);
+        let removed_keys = before.as_ref().map(|claim| claim.removed_keys.clone()).unwrap_or_default();
         let undo = Undo::for_step(step, before.map(|claim| claim.undo))?;
-        Ok(Claim { name: step.name.clone(), undo, reload: step.reload.clone(), needs_reload })
+        Ok(Claim { name: step.name.clone(), undo, reload: step.reload.clone(), needs_reload, removed_keys })
     }
 
     async fn add(&mut self, step: &Step, mut claim: Claim) -> io::Result<()> {
         self.write(&step.path, &mut claim, Some(&step.content))?;
+        self.end_sessions(&step.path, &mut claim).await;
         if claim.needs_reload {
             run_script(&step.reload).await?;
             run_script(&step.check).await?;
@@ -244,6 +270,7 @@ impl Machine {
 
     async fn remove(&mut self, path: &str, mut claim: Claim) -> io::Result<()> {
         self.write(path, &mut claim, None)?;
+        self.end_sessions(path, &mut claim).await;
         if claim.needs_reload {
             run_script(&claim.reload).await?;
         }
@@ -251,11 +278,30 @@ impl Machine {
         self.record.save()
     }
 
+    /// A failure does not fail the step, because its rollback would bring the key back. The next pass tries again.
+    async fn end_sessions(&self, path: &str, claim: &mut Claim) {
+        if self.ends_sessions && !claim.removed_keys.is_empty() {
+            let removed = Vec::from_iter(claim.removed_keys.iter().cloned()).join("\n");
+            let variables = format!("file={} removed={}", shell_quote(path), shell_quote(&removed));
+            if let Err(error) = run_script(&format!("{variables}\n{END_SESSIONS}")).await {
+                return console::warn(&format!("cannot end the sessions of removed SSH keys: {error}"));
+            }
+        }
+        claim.removed_keys.clear();
+    }
+
     /// Stores the claim, and then changes the file if that is necessary.
     fn write(&mut self, path: &str, claim: &mut Claim, wanted: Option<&Content>) -> io::Result<()> {
         let file = &claim.undo.target(path);
         let Some(change) = claim.undo.change(file, wanted)? else { return Ok(()) };
         claim.needs_reload = true;
+        if let (Undo::Keys(_) | Undo::UserKeys, Change::Replace(Entry::File { bytes, .. })) =
+            (&claim.undo, &change)
+        {
+            let kept = edits::fingerprints(bytes);
+            claim.removed_keys.extend(edits::fingerprints(&fs::read(file).unwrap_or_default()));
+            claim.removed_keys.retain(|it| !kept.contains(it));
+        }
         self.record.claims.insert(path.to_owned(), claim.clone());
         self.record.save()?;
         match change {

@@ -5,6 +5,7 @@ mod drill;
 mod init;
 mod lifecycle;
 mod login;
+mod people;
 pub(crate) mod shell;
 mod source;
 mod versions;
@@ -36,8 +37,19 @@ pub(crate) enum ClusterVerb {
     Create(lifecycle::CreateArgs),
     /// Print the groups and other objects that a cluster's file expands to
     Render(Source),
-    /// Get access to an existing cluster, with the provider's credentials and the SSH key
+    /// Get access to an existing cluster, with the provider's credentials and an admin's SSH key
     Login(login::LoginArgs),
+    /// Print the string with which a user in the cluster's file gets access
+    ///
+    /// First add the user to Access.Users, and apply the file. To end the access, remove the entry and apply the file again.
+    Invite(people::InviteArgs),
+    /// Get access to a cluster with an invitation
+    ///
+    /// Leaves an InfraKit context, and a kubeconfig entry or, for an admin, a Docker context. With an invitation for OIDC, the
+    /// command logs you in through your browser, unless INFRAKIT_OIDC_TOKEN has an ID token. --host replaces the invitation's addresses.
+    Join(people::JoinArgs),
+    /// List the people who have access to a cluster, and the logins that belong to nobody
+    Users,
     /// Accept SSH host keys that you have verified
     ///
     /// The commands verify a machine by the fingerprint in its tag. Use this command for a machine that InfraKit 0.5.0 has
@@ -102,6 +114,9 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Create(args) => Box::pin(lifecycle::create(args, global)).await,
         ClusterVerb::Render(source) => render(&source, global).await,
         ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,
+        ClusterVerb::Invite(args) => Box::pin(people::invite(args, global)).await,
+        ClusterVerb::Join(args) => Box::pin(people::join(args, global)).await,
+        ClusterVerb::Users => Box::pin(people::users(global)).await,
         ClusterVerb::Trust(args) => login::trust(args, global).await,
         ClusterVerb::Tunnel(args) => Box::pin(shell::tunnel(args)).await,
         ClusterVerb::UpdateCredentials(source) => Box::pin(login::update_credentials(&source, global)).await,

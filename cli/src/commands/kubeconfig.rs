@@ -1,4 +1,4 @@
-//! `infrakit kubeconfig`: issues admin credentials for a Kubernetes cluster.
+//! `infrakit kubeconfig`: issues credentials for a Kubernetes cluster.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ pub(crate) struct KubeconfigArgs {
     /// A group of the Kubernetes cluster: its control plane, or any of its worker groups
     #[arg(value_parser = super::changes::group_name)]
     group: String,
-    /// How long the credentials are valid, from 1m to 24h
+    /// How long the credentials are valid, at least 1m; at most 24h, or on a cluster as long as your login
     #[arg(long, value_name = "TIME", default_value = "8h")]
     expires: String,
     /// Write the kubeconfig to this file, readable only by you, instead of standard output
@@ -33,11 +33,22 @@ pub(crate) async fn run(args: KubeconfigArgs, global: &Global) -> Result<u8, Fai
             .remedy("choose another file, or pass --force to overwrite it")
             .exit(report::REFUSED));
     }
-    let request = pb::CredentialsRequest { group: args.group, format: "kubeconfig".into(), lifetime_seconds };
-    let reply = client(global).await?.call(async |c| c.flavors().credentials(request.clone()).await).await?;
+    let client = client(global).await?;
+    let hosts = cluster_ops::login::endpoint::kubernetes_hosts(&client, &args.group).await?;
+    let request = pb::CredentialsRequest {
+        group: args.group,
+        format: "kubeconfig".into(),
+        lifetime_seconds,
+        lasts_as_login: false,
+        hosts,
+    };
+    let reply = client.call(async |c| c.flavors().credentials(request.clone()).await).await?;
     let Some(file) = args.file else { return output::raw(reply.text.as_bytes()).map(|()| 0) };
     spi::write_atomically(&file, &reply.text, 0o600)
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
-    output::done(global.output, &format!("wrote {}, which is valid for {}", file.display(), args.expires))
-        .map(|()| 0)
+    let end = reply
+        .expires_ms
+        .map(|it| format!(", which is valid until {}", output::rfc3339(it)))
+        .unwrap_or_default();
+    output::done(global.output, &format!("wrote {}{end}", file.display())).map(|()| 0)
 }

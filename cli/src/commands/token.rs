@@ -55,7 +55,11 @@ pub(crate) enum TokenVerb {
     /// Revoke a token and all logins that used it
     Revoke {
         /// Token ID, or a prefix of it
-        id: String,
+        #[arg(required_unless_present = "unnamed")]
+        id: Option<String>,
+        /// Revoke every viewer, operator and admin token that has neither a name nor an owner, perhaps including your own
+        #[arg(long, conflicts_with = "id")]
+        unnamed: bool,
     },
 }
 
@@ -109,7 +113,8 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
         TokenVerb::Rotate { id } => {
             create(pb::CreateTokenRequest { replaces: id, ..pb::CreateTokenRequest::default() }, global).await
         }
-        TokenVerb::Revoke { id } => {
+        TokenVerb::Revoke { id: None, .. } => revoke_unnamed(global).await,
+        TokenVerb::Revoke { id: Some(id), .. } => {
             let done = format!("revoked token {id} and all logins that used it");
             let request = pb::RevokeTokenRequest { request_id: request_id(), id };
             client(global).await?.call(async |c| c.access().revoke_token(request.clone()).await).await?;
@@ -130,6 +135,39 @@ async fn create(request: pb::CreateTokenRequest, global: &Global) -> Result<u8, 
     Ok(0)
 }
 
+/// Whether nothing says who has the token. A session ends with the token that it comes from.
+pub(super) fn is_unnamed(token: &pb::Token) -> bool {
+    let has_expired = token.logins.is_empty()
+        && token.expires_ms.is_some_and(|it| it.cast_signed() < jiff::Timestamp::now().as_millisecond());
+    token.name.is_empty()
+        && token.owner.is_empty()
+        && !token.session
+        && !has_expired
+        && !["manager", RESIZER].contains(&token.role.as_str())
+}
+
+async fn revoke_unnamed(global: &Global) -> Result<u8, Failure> {
+    let client = client(global).await?;
+    let mut tokens =
+        client.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?.tokens;
+    tokens.retain(is_unnamed);
+    // The caller's own token has to go last.
+    let own = client.call(async |c| c.sessions().get(pb::GetSessionRequest {}).await).await?.token;
+    tokens.sort_by_key(|it| it.id == own);
+    for token in &tokens {
+        let request = pb::RevokeTokenRequest { request_id: request_id(), id: token.id.clone() };
+        client.call(async |c| c.access().revoke_token(request.clone()).await).await?;
+        let users = Vec::from_iter(token.logins.iter().map(|it| it.user.as_str())).join(", ");
+        let logins = if users.is_empty() { String::new() } else { format!(", and logged out {users}") };
+        crate::report::note(&format!(
+            "revoked token {}{logins}{}",
+            token.id,
+            if token.id == own { " (you)" } else { "" }
+        ));
+    }
+    output::done(global.output, &format!("revoked {} unnamed tokens", tokens.len())).map(|()| 0)
+}
+
 fn token_json(token: &pb::Token) -> Value {
     json!({
         "id": token.id,
@@ -142,6 +180,7 @@ fn token_json(token: &pb::Token) -> Value {
         "used": token.used,
         "instance": token.instance,
         "name": token.name,
+        "owner": token.owner,
         "loginLifetimeMs": token.login_lifetime_ms,
     })
 }
@@ -168,11 +207,12 @@ async fn list(global: &Global) -> Result<u8, Failure> {
             token.by.clone(),
             token.instance.clone(),
             token.name.clone(),
+            token.owner.clone(),
         ]
     };
     output::table(
         global.output,
-        &["ID", "ROLE", "USES", "EXPIRES", "BY", "INSTANCE", "NAME"],
+        &["ID", "ROLE", "USES", "EXPIRES", "BY", "INSTANCE", "NAME", "OWNER"],
         list.tokens.iter().map(row),
     )?;
     Ok(0)

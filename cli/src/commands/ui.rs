@@ -109,7 +109,7 @@ fn redirect_to(url: &str) -> String {
 }
 
 /// The link has been printed, so it does not matter if there is no browser.
-fn open_browser(page: &Path) {
+pub(super) fn open_browser(page: &Path) {
     let default = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     let program = std::env::var_os("BROWSER").filter(|it| !it.is_empty()).unwrap_or_else(|| default.into());
     let _ = Command::new(program)

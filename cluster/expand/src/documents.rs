@@ -82,6 +82,7 @@ impl Input<'_> {
     /// Checks each pool's texts, `Updating` and `Healing`. Unlike the other checks, these need nothing from `Resolved`.
     pub fn check_policies(&self) -> Result<(), Error> {
         self.check_plain_text()?;
+        crate::user_keys::check(self.cluster)?;
         let mut problems = Vec::new();
         for pool in self.cluster.pools() {
             let group = document("group", &group_name(self.name, &pool.name), self.policies(pool));

@@ -20,6 +20,14 @@ pub enum Error {
     /// The problems in the pools' `Updating` and `Healing`. The message has one line for each.
     #[error("{}", lines(.0))]
     InvalidPolicies(Vec<Problem>),
+    /// An SSH key in `Access.Users` cannot be used.
+    #[error("{field} {why}")]
+    InvalidKey {
+        /// The path of the field.
+        field: String,
+        /// What is wrong, and the remedy.
+        why: String,
+    },
     /// `Access` has a limit that no firewall would enforce.
     #[error("Access.{field}: on `{provider}`, only a hardened cluster has a firewall")]
     NoFirewall {

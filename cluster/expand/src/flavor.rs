@@ -55,7 +55,9 @@ impl Input<'_> {
         match &self.cluster.orchestrator {
             Orchestrator::Kubernetes { pod_subnet, service_subnet, .. } => {
                 let runs_pods = pool.is_control_plane() && self.cluster.resolved[RUNS_PODS] == "true";
+                let address = self.cluster.address.as_ref().filter(|_| pool.is_control_plane());
                 json!({
+                    "Kubeadm": address.map(|it| json!({"ClusterConfiguration": {"apiServer": {"certSANs": [it]}}})),
                     "KubeClusterID": self.name,
                     "Version": release_of(self.cluster),
                     "Hardened": self.cluster.is_hardened().then_some(true),

@@ -24,6 +24,7 @@ pub mod release;
 pub mod resolved;
 #[cfg(test)]
 mod tests;
+pub mod user_keys;
 mod warnings;
 
 pub use documents::Expansion;

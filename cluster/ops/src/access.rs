@@ -8,5 +8,6 @@ pub mod home;
 pub mod host_keys;
 pub mod identities;
 pub mod kubeconfig;
+pub(crate) mod offline;
 pub mod ssh;
 mod yaml_edit;

@@ -1,6 +1,10 @@
 //! `infrakit cluster login` and `update-credentials`: the operator's access to the cluster, and the cluster's access to its provider.
 
 pub mod endpoint;
+pub mod invitation;
+pub mod join;
+mod oidc;
+pub(crate) mod saved;
 pub(crate) mod session;
 pub mod shell;
 pub mod trust;
@@ -33,8 +37,14 @@ use session::Session;
 
 const FIREWALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// `updates_firewall` is the flag `--update-firewall`.
-pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Failure> {
+/// The flags of `infrakit cluster login`.
+pub struct Options {
+    pub updates_firewall: bool,
+    pub saves_backup_key: bool,
+}
+
+pub async fn run(file: ClusterFile, options: Options) -> Result<String, Failure> {
+    let Options { updates_firewall, saves_backup_key } = options;
     let _lock = home::lock(&file.name)?;
     let account = Account::open(&file).await?;
     let mut record = Record::load(&file.name)?;
@@ -58,7 +68,10 @@ pub async fn run(file: ClusterFile, updates_firewall: bool) -> Result<String, Fa
     if !record.id.is_empty() && assets.iter().all(|it| it.owner() != record.id) {
         session::forget(&file.name, &mut record)?;
     }
-    let commands = session.save_all(&file, &mut record).await?;
+    let mut commands = session.save_all(&file, &mut record).await?;
+    if saves_backup_key {
+        commands += &format!("\n{}", credentials::save_key(&session.client, &file.name).await?);
+    }
     Ok(format!("logged in to cluster `{}`; try:\n{commands}", file.name))
 }
 

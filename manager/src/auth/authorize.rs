@@ -6,7 +6,8 @@
 //! admin role.
 //!
 //! A resizer's token and certificate have the role viewer. The token's `only_resizes` replaces that role's permissions with
-//! those for the service of Kubernetes' cluster-autoscaler.
+//! those for the service of Kubernetes' cluster-autoscaler. An operator from a cluster's file has the role viewer too, and the
+//! further [`CLUSTER_OPERATOR_CALLS`].
 
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -26,6 +27,23 @@ const ASKED_BY: &str = "infrakit-asked-by";
 const ASKED_AS: &str = "infrakit-asked-as";
 const ASKED_WITH: &str = "infrakit-asked-with";
 
+/// None of these runs a script of the caller's choice, or reveals a secret. The two `Apply` calls check the change themselves.
+const CLUSTER_OPERATOR_CALLS: [&str; 13] = [
+    "Objects/Apply",
+    "SpecFiles/Apply",
+    "Groups/Scale",
+    "Groups/Pause",
+    "Groups/Resume",
+    "Members/Order",
+    "Members/ConfirmLoss",
+    "Members/ForgetVolumes",
+    "Rollouts/Pause",
+    "Rollouts/Resume",
+    "Rollouts/Promote",
+    "Rollouts/Abort",
+    "Rollouts/Restart",
+];
+
 /// The authenticated caller, as it is recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Principal {
@@ -33,6 +51,8 @@ pub(crate) struct Principal {
     pub(crate) name: String,
     pub(crate) role: Role,
     only_resizes: bool,
+    /// The cluster's file makes the caller an operator.
+    pub(crate) operates_cluster: bool,
     /// None for managers and for users of the local socket.
     pub(crate) login: Option<Login>,
 }
@@ -51,11 +71,11 @@ pub(crate) fn role_name(role: Role, only_resizes: bool) -> &'static str {
 
 impl Principal {
     fn new(name: String, role: Role) -> Self {
-        Self { name, role, only_resizes: false, login: None }
+        Self { name, role, only_resizes: false, operates_cluster: false, login: None }
     }
 
     pub(crate) fn role_name(&self) -> &'static str {
-        role_name(self.role, self.only_resizes)
+        if self.operates_cluster { Role::Operator.as_str() } else { role_name(self.role, self.only_resizes) }
     }
 
     /// Adds the caller to the headers of a forwarded call.
@@ -64,7 +84,7 @@ impl Principal {
         if let Ok(name) = http::HeaderValue::try_from(&self.name) {
             headers.insert(ASKED_BY, name);
         }
-        headers.insert(ASKED_AS, http::HeaderValue::from_static(self.role_name()));
+        headers.insert(ASKED_AS, http::HeaderValue::from_static(role_name(self.role, self.only_resizes)));
         let login = self.login.as_ref().and_then(|it| {
             let until = it.until.map(|at| at.0.to_string()).unwrap_or_default();
             http::HeaderValue::try_from(format!("{}/{until}", it.token.as_str())).ok()
@@ -79,7 +99,8 @@ impl Principal {
 pub(crate) fn audit_name(state: &State, token: &TokenId, name: &str) -> String {
     static OWN_USER: LazyLock<String> = LazyLock::new(own_user);
     let has_name = |it: &Token| it.login_rules.name.as_deref() == Some(name);
-    let is_reserved = || name == "root" || name == *OWN_USER || state.tokens.values().any(has_name);
+    let is_reserved =
+        || name == "root" || name == *OWN_USER || state.tokens.values().any(has_name) || state.has_user(name);
     match state.tokens.get(token).is_some_and(has_name) || !is_reserved() {
         true => format!("user:{name}"),
         false => format!("user:{name}/{}", token.short()),
@@ -142,19 +163,23 @@ pub(super) fn admit(
         };
         return Ok(Admitted::Peer(peer));
     }
-    let principal = match caller {
+    let mut principal = match caller {
         Caller::Local { user } => Principal::new(format!("user:{user}"), Role::Admin),
         Caller::Holder(credential) => {
             let Verified { id, token, until } = credential.verify(state, credential::now())?;
             let (name, login) = (holder_name(id, token), Some(Login { token: id.clone(), until }));
-            Principal { name, role: token.role, only_resizes: token.login_rules.only_resizes, login }
+            Principal {
+                only_resizes: token.login_rules.only_resizes,
+                login,
+                ..Principal::new(name, token.role)
+            }
         }
         Caller::Certified(PeerCertificate { subject, until, .. }) => match subject {
             Subject::Person { name, role, token, .. } => {
                 let only_resizes = state.tokens.get(token).is_some_and(|it| it.login_rules.only_resizes);
                 let until = Some(Timestamp(until.unsigned_abs().saturating_mul(1000)));
                 let login = Some(Login { token: token.clone(), until });
-                Principal { name: audit_name(state, token, name), role: *role, only_resizes, login }
+                Principal { only_resizes, login, ..Principal::new(audit_name(state, token, name), *role) }
             }
             Subject::Manager { node, .. } if !state.managers.contains_key(node) => {
                 // Whoever it passes a call on for is to ask another one.
@@ -165,13 +190,23 @@ pub(super) fn admit(
             Subject::Manager { node, .. } => match forwarded.role {
                 Some(role) => {
                     let name = forwarded.name.unwrap_or_else(|| format!("manager:{node}"));
-                    Principal { name, role, only_resizes: forwarded.only_resizes, login: forwarded.login }
+                    Principal {
+                        only_resizes: forwarded.only_resizes,
+                        login: forwarded.login,
+                        ..Principal::new(name, role)
+                    }
                 }
                 None => Principal::new(format!("manager:{node}"), Role::Viewer),
             },
         },
         Caller::Unknown => Principal::new("anonymous".into(), Role::Viewer),
     };
+    if let Some(login) = &mut principal.login
+        && let Some(token) = state.tokens.get(&login.token)
+    {
+        login.until = login.until.into_iter().chain(token.owner_until()).min();
+        principal.operates_cluster = token.is_of_cluster_operator();
+    }
     let Some(needed) = api::required_role(path) else { return Ok(Admitted::Principal(principal)) };
     if *caller == Caller::Unknown {
         return Err(forbidden("unauthenticated: no client certificate was presented")
@@ -180,6 +215,14 @@ pub(super) fn admit(
     }
     let is_allowed =
         if principal.only_resizes { external_grpc::serves(path) } else { principal.role >= needed };
+    if !is_allowed && principal.operates_cluster {
+        return match CLUSTER_OPERATOR_CALLS.contains(&path.trim_start_matches("/infrakit.v1.")) {
+            true => Ok(Admitted::Principal(principal)),
+            false => Err(forbidden("this operation requires the role admin")
+                .cause(format!("{} is an operator in the cluster's file", principal.name))
+                .remedy("ask an admin; nothing was changed")),
+        };
+    }
     if !is_allowed {
         return Err(forbidden(format!("this operation requires the role {needed}"))
             .cause(format!("{} has the role {}", principal.name, principal.role_name()))
@@ -259,6 +302,7 @@ pub(super) fn is_known(state: &State, trusted: &[Vec<u8>], shown: &PeerCertifica
             Err(forbidden("the certificate has expired").remedy("log in again with `infrakit login`"))
         }
         Subject::Person { name, role, token, .. } => match state.tokens.get(token) {
+            Some(known) if known.has_owner_expired(credential::now()) => Err(credential::access_expired()),
             Some(known) if known.role == *role => Ok(()),
             _ => Err(forbidden(format!("the credentials of `{name}` are revoked"))
                 .cause(format!("token {} was revoked", token.short()))

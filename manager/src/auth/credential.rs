@@ -38,6 +38,11 @@ pub(crate) fn session_ended() -> Error {
         .remedy("run `infrakit ui` to log in again")
 }
 
+pub(super) fn access_expired() -> Error {
+    Error::new(Code::Forbidden, "your access has expired")
+        .remedy("with OIDC, run `infrakit cluster join` again; otherwise ask an admin to change your Expires")
+}
+
 fn bad_token(what: &str) -> Error {
     Error::new(Code::Forbidden, what).remedy("create a token with `infrakit token create --role ROLE`")
 }
@@ -76,6 +81,7 @@ impl Credential {
                 Some(it) if it.expires.is_some_and(|end| now >= end) => {
                     Err(bad_token("the token has expired"))
                 }
+                Some(it) if it.has_owner_expired(now) => Err(access_expired()),
                 Some(token) => Ok(Verified { id, token, until: token.expires }),
             },
             Self::Session { id, signature } => {
@@ -92,7 +98,7 @@ pub(crate) fn live_session<'a>(state: &'a State, id: &'a TokenId, now: Timestamp
     let token = state.tokens.get(id)?;
     let parent = token.login_rules.session.as_ref()?.parent.as_ref().and_then(|it| state.tokens.get(it));
     let end = token.session_end()?.min(token.created + parent.unwrap_or(token).login_lifetime());
-    (now < end).then_some(Verified { id, token, until: Some(end) })
+    (now < end && !token.has_owner_expired(now)).then_some(Verified { id, token, until: Some(end) })
 }
 
 /// How events name the holder of a token. A session has the name of the user who created it.

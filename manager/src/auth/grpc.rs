@@ -30,7 +30,7 @@ use super::credential::{self, Credential};
 const UNAUTHENTICATED_BODY: usize = 64 << 10;
 
 /// How often the credentials of the caller of a stream are checked again.
-const LOOKED_AGAIN: Duration = Duration::from_secs(10);
+const LOOKED_AGAIN: Duration = Duration::from_secs(4);
 
 /// The same for a bearer token or a session. Waking every dashboard's streams at every write would slow down the writes.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -140,6 +140,7 @@ async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Comm
         tokio::join!(
             service.clone().publish_problems(),
             service.clone().follow_patch_releases(),
+            service.clone().keep_grants(),
             service.image_watch().run(),
             controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
         );

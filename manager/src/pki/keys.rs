@@ -64,16 +64,24 @@ pub(crate) async fn keep(
     // By the wall clock, like the validity of certificates; it advances while the machine is suspended, and goes back
     // when it is set right: what was signed in its future is not valid yet.
     let (mut signed_at, mut renew_at) = (SystemTime::now(), SystemTime::now());
+    let mut revision = None;
+    let mut all_names = names.clone();
     loop {
         states.mark_unchanged();
         let state = replica.published().state;
+        let current = state.cluster_key().and_then(|key| state.revisions.get(key).copied());
+        if std::mem::replace(&mut revision, current) != current {
+            let stable = api::last_backup::cluster_in(&state)
+                .and_then(|(_, it)| ServerName::try_from(it.address?).ok());
+            all_names = names.iter().cloned().chain(stable).collect();
+        }
         let lasts = Duration::from_millis(state.certificate_life().0);
         if let Some(known) = &state.authorities
-            && (presented.as_ref() != Some(&(known.clone(), lasts))
+            && (presented.as_ref() != Some(&(known.clone(), lasts, all_names.clone()))
                 || SystemTime::now() >= renew_at
                 || SystemTime::now() + SET_BACK < signed_at)
         {
-            let renewed_in = match present(&tls, replica.identity(), &address, &names, known, lasts) {
+            let renewed_in = match present(&tls, replica.identity(), &address, &all_names, known, lasts) {
                 Ok(()) => {
                     tracing::debug!(?lasts, "certificate renewed");
                     metrics.certificate_ends_in(lasts);
@@ -85,7 +93,7 @@ pub(crate) async fn keep(
                     TRIED_AGAIN
                 }
             };
-            presented = Some((known.clone(), lasts));
+            presented = Some((known.clone(), lasts, all_names.clone()));
             signed_at = SystemTime::now();
             renew_at = signed_at + renewed_in;
         }

@@ -94,8 +94,8 @@ impl Plugins {
                 && flavor.steps(&old).await? == flavor.steps(&new).await?;
             return Ok(if is_live { Effect::Live } else { Effect::Replace });
         }
-        // The user data creates that user, and only if there is a key.
-        if has_admin_user(&old)? != has_admin_user(&new)?
+        // The user data creates that user, and only if there is a key. A cluster always has one, perhaps in `Access.Users`.
+        if has_admin_user(&old)? != has_admin_user(&new)? && self.state().cluster_with([group]).is_none()
             || !flavor.can_update(&without_live_settings(&old), &without_live_settings(&new)).await?
         {
             return Ok(Effect::Replace);

@@ -56,7 +56,12 @@ impl Plugins {
         if super::no_flavor::is_none(&template.flavor) || self.check_boot_service(template)?.is_none() {
             return Ok(());
         }
-        let settings = BootService::of(&self.properties(&template.flavor)?)?.unwrap_or_default();
+        let mut settings = BootService::of(&self.properties(&template.flavor)?)?.unwrap_or_default();
+        // An admin must get in also if the boot fails before the agent runs. A host of `ssh` has no such account.
+        let cluster = state.cluster_with([&work.group]).map(|it| it.read(Cluster::read));
+        if let Some(cluster) = cluster.as_ref().filter(|it| it.provider.hosts.is_empty()) {
+            settings.authorized_keys.extend(cluster_expand::user_keys::lines(cluster, state.time));
+        }
         let (token, mut data) = replace_by_stub(&state, template, settings, spec)?;
         if deferred_position(&data.script).is_some() {
             data.deferred_tags = work.tags.clone();
@@ -76,8 +81,7 @@ impl Plugins {
             });
             let subject = AgentSubject::for_new_machine(&seat, state.time + token_lifetime(work));
             data.agent = Some(subject.credential(&state));
-            data.has_mesh =
-                state.cluster_with([&work.group]).is_some_and(|it| it.read(Cluster::read).has_mesh());
+            data.has_mesh = cluster.as_ref().is_some_and(Cluster::has_mesh);
         }
         if data.has_mesh {
             self.store_mesh_secret(work).await?;

@@ -2,7 +2,7 @@
 
 use model::{Description, GroupId, GroupSpec, Part};
 use spi::volumes::{VolumeQuery, VolumeReport};
-use spi::{CredentialsRequest, Error, Finding, Flavors, Review, interface};
+use spi::{CredentialsRequest, Error, Finding, Flavors, Grants, Review, interface};
 
 use super::Plugins;
 use super::scope_types::Purpose;
@@ -105,6 +105,16 @@ impl Plugins {
             flavor.credentials(&self.properties(part)?, request).await
         };
         issue.await.map_err(|error| self.redact_error(error))
+    }
+
+    pub(crate) async fn authorize(&self, spec: &GroupSpec, grants: &Grants) -> Result<(), Error> {
+        let part = &spec.template.flavor;
+        let authorize = async {
+            let session = self.plugin(&part.plugin, interface::FLAVOR).await?;
+            let flavor = self.flavor(&session, part, Purpose::acting(spec.id.as_str())).await;
+            flavor.authorize(&self.properties(part)?, grants).await
+        };
+        authorize.await.map_err(|error| self.redact_error(error))
     }
 
     /// Tells the flavor that an instance no longer exists, if the flavor wants to know.

@@ -5,26 +5,25 @@ use std::time::Duration;
 use api::external_grpc::RESIZER;
 use api::proto::access_server::Access;
 use api::{BadCertificate, Code, Error, Fingerprint, Subject, proto as pb};
-use model::access::{LONGEST_LOGIN, Login, LoginRules, Newcomer, Rotation, Token, TokenId};
+use model::access::{LONGEST_LOGIN, Login, LoginRules, Newcomer, Owner, Rotation, Token, TokenId};
 use model::command::NewToken;
+use model::objects::cluster::{Person, User, is_user_name};
 use model::problem::excerpt;
 use model::{Actor, Change, Millis, Refusal, RequestId, Role, State};
 use rustls::pki_types::CertificateDer;
 use tonic::{Request, Response};
 
 use super::answers::{is_done, refused};
-use super::{Answered, Service, principal};
+use super::{Answered, Service, principal, token_of};
 use crate::auth::{audit_name, role_name};
 use crate::pki::ca;
-
-/// The longest name of a user.
-const LONGEST_NAME: usize = 64;
 
 #[tonic::async_trait]
 impl Access for Service {
     async fn create_token(&self, request: Request<pb::CreateTokenRequest>) -> Answered<pb::CreateTokenReply> {
         let by = principal(&request);
-        Ok(Response::new(self.create_token_now(request.into_inner(), &by).await?))
+        let creator = token_of(&request);
+        Ok(Response::new(self.create_token_now(request.into_inner(), &by, creator.as_ref()).await?))
     }
 
     async fn list_tokens(&self, _: Request<pb::ListTokensRequest>) -> Answered<pb::TokenList> {
@@ -57,15 +56,22 @@ impl Service {
         &self,
         request: pb::CreateTokenRequest,
         by: &Actor,
+        creator: Option<&TokenId>,
     ) -> Result<pb::CreateTokenReply, Error> {
         let id = api::request_id(&request.request_id)?;
+        let token = TokenId::new(&request.id);
         let state = self.read().await?.state;
         if !is_done(&state, id)? {
-            let change = Change::CreateToken(new_token(&state, request)?);
+            let change = Change::CreateToken(owned_token(&state, request, creator)?);
             self.propose(id, by, change).await?;
         }
         let known = state.authorities.as_ref().ok_or_else(not_bootstrapped)?;
-        Ok(pb::CreateTokenReply { authority: known.signing.certificate.to_vec(), knows_login_rules: true })
+        let until = self.replica.published().state.tokens.get(&token).and_then(Token::owner_until);
+        Ok(pb::CreateTokenReply {
+            authority: known.signing.certificate.to_vec(),
+            knows_login_rules: true,
+            owner_expires_ms: until.map(|at| at.0),
+        })
     }
 
     pub(super) async fn tokens(&self) -> Result<pb::TokenList, Error> {
@@ -75,7 +81,7 @@ impl Service {
             let record = |it: &Login| pb::LoginRecord {
                 user: audit_name(&state, id, &it.name),
                 created_ms: it.at.0,
-                expires_ms: (it.at + token.login_lifetime()).0,
+                expires_ms: token.owner_until().into_iter().fold(it.at + token.login_lifetime(), Ord::min).0,
             };
             token.logins.iter().map(record).filter(|it| it.expires_ms > now.0).collect()
         };
@@ -84,7 +90,9 @@ impl Service {
             login_lifetime_ms: it.login_lifetime().0,
             logins: logins(id, it),
             id: id.short().to_owned(),
-            role: role_name(it.role, it.login_rules.only_resizes).to_owned(),
+            role: role_of(it).to_owned(),
+            owner: it.login_rules.owner.as_ref().map(|it| it.person.name().to_owned()).unwrap_or_default(),
+            rights: it.personal_rights().map(ToString::to_string).unwrap_or_default(),
             created_ms: it.created.0,
             by: it.by.clone(),
             session: it.login_rules.session.is_some(),
@@ -111,7 +119,12 @@ impl Service {
     }
 
     pub(super) async fn log_in(&self, request: pb::LoginRequest) -> Result<pb::LoginReply, Error> {
-        let token = api::token_id(&request.secret);
+        // An invalid request causes no write.
+        let key = api::key_digest(&request.csr).map_err(unreadable)?;
+        let token = match request.id_token.is_empty() {
+            true => api::token_id(&request.secret),
+            false => self.token_for_id_token(&request.id_token).await?,
+        };
         let before = self.state_for_token(&token).await?;
         if before.tokens.get(&token).is_some_and(|it| it.login_rules.session.is_some()) {
             return Err(Error::new(
@@ -121,9 +134,7 @@ impl Service {
             ));
         }
         let fixed = before.tokens.get(&token).and_then(|it| it.login_rules.name.clone());
-        let name = checked_name(fixed.unwrap_or(request.name))?;
-        // An invalid token causes no write.
-        let key = api::key_digest(&request.csr).map_err(unreadable)?;
+        let name = fixed.map_or_else(|| checked_name(request.name), Ok)?;
         let known = before.admits(&token, &Newcomer::Person { key: &key });
         known.map_err(|why| refused(&Refusal::Token(why)))?;
         let by = Actor(audit_name(&before, &token, &name));
@@ -143,7 +154,7 @@ impl Service {
             Subject::Person { cluster, name: name.clone(), role, token, since: (state.lineages.now, index) };
         let certificate = ca::sign(&known.signing, &request.csr, &subject, lasts).map_err(unreadable)?;
         let trusted = known.trusted().map(|it| it.to_vec()).collect();
-        let role = role_name(role, used.login_rules.only_resizes).to_owned();
+        let role = role_of(used).to_owned();
         Ok(pb::LoginReply { certificate, trusted, role, name })
     }
 
@@ -181,8 +192,7 @@ impl Service {
 }
 
 fn checked_name(name: String) -> Result<String, Error> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
-    if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(fits) {
+    if !is_user_name(&name) {
         return Err(Error::new(Code::Invalid, format!("`{}` is not a valid name", excerpt(&name)))
             .remedy("use at most 64 letters, digits and - _ . @"));
     }
@@ -215,6 +225,53 @@ fn find<'a>(state: &'a State, asked: &str) -> Result<(&'a TokenId, &'a Token), E
                 .remedy("`infrakit token ls` lists the tokens; use at least four characters of the ID"))
         }
     }
+}
+
+/// The role as users know it.
+fn role_of(token: &Token) -> &'static str {
+    role_name(
+        if token.is_of_cluster_operator() { Role::Operator } else { token.role },
+        token.login_rules.only_resizes,
+    )
+}
+
+/// A token with the name of a user of the cluster is that user's login. Any other token belongs to its creator's owner.
+fn owned_token(
+    state: &State,
+    mut request: pb::CreateTokenRequest,
+    creator: Option<&TokenId>,
+) -> Result<NewToken, Error> {
+    let revoked = || Error::new(Code::Forbidden, "your login has been revoked");
+    let creator = creator.map(|id| state.tokens.get(id).ok_or_else(revoked)).transpose()?;
+    let creator = creator.and_then(|it| it.login_rules.owner.as_ref());
+    let people = state.people();
+    if !request.user.is_empty() {
+        let user = people.users.get(&request.user).ok_or_else(|| {
+            Error::new(Code::NotFound, format!("the cluster has no user `{}`", excerpt(&request.user)))
+                .remedy("add the name to Access.Users in the cluster's file, and apply it")
+        })?;
+        request.role = Role::from(&user.rights).to_string();
+        request.name.clone_from(&request.user);
+    }
+    let mut token = new_token(state, request)?;
+    let rules = &mut token.login_rules;
+    let has_role = |user: &User| token.role == Role::from(&user.rights) && !rules.only_resizes;
+    match rules.name.as_ref().and_then(|name| people.users.get_key_value(name)) {
+        Some((name, user)) if token.once && has_role(user) => {
+            let inviter = creator.map(|it| it.person.name().to_owned());
+            rules.owner = Some(Owner { inviter, ..Owner::of_login(Person::User(name.clone())) });
+        }
+        Some((name, _)) => {
+            return Err(Error::new(Code::Invalid, format!("`{name}` is a user in the cluster's file"))
+                .remedy(format!("run `infrakit cluster invite {name}`, or choose another name")));
+        }
+        // The replacement of an OIDC login would give its name to someone else.
+        None if rules.owner.as_ref().is_some_and(|it| it.rights.is_some()) => {
+            return Err(Error::new(Code::Invalid, "an OIDC login cannot be rotated; revoke it instead"));
+        }
+        None => rules.owner = creator.map(Owner::inherited).or(rules.owner.take()),
+    }
+    Ok(token)
 }
 
 fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken, Error> {
@@ -256,7 +313,7 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
         only_resizes,
         name: Some(request.name).filter(|it| !it.is_empty()).map(checked_name).transpose()?,
         lifetime: request.login_lifetime_ms.map(Millis),
-        session: None,
+        ..LoginRules::default()
     };
     if role == Role::Manager && login_rules != LoginRules::default() {
         return Err(invalid("a token for managers cannot have a user name or a login lifetime".into()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::proto::agent_assignment::Mode;
 use api::proto::agents_server::Agents;
 use api::{Code, Error, proto as pb};
+use model::command::Manager;
 use model::objects::cluster::Cluster;
 use model::problem::excerpt;
 use model::remediation::Asked;
@@ -15,10 +16,11 @@ use tonic::{Request, Response};
 
 use super::answers::no_group;
 use super::{Answered, Service, principal};
-use crate::agents::network;
 use crate::agents::reports::AgentReport;
 use crate::agents::step_cache::Steps;
 use crate::agents::subject::AgentSubject;
+use crate::agents::{access, network};
+use crate::auth::credential;
 use crate::cluster_backup::check_interval;
 use crate::plugins::agent_steps::attempt_of;
 use crate::world::World;
@@ -116,10 +118,12 @@ fn is_unaffected(old: &State, new: &State, group: &GroupId, member: &InstanceRef
         Some((group.occupied(member)?.template, group.target, attempt_of(group, member), restart))
     };
     let rotation = |state: &State| state.authorities.as_ref().map(|it| it.changed);
+    let runs_here = |manager: &Manager| manager.instance.as_ref().is_some_and(|it| it.may_be(member));
     template(old) == template(new)
         && rotation(old) == rotation(new)
         && old.secrets.ptr_eq(&new.secrets)
         && old.managers.ptr_eq(&new.managers)
+        && (old.tokens.ptr_eq(&new.tokens) || !new.managers.values().any(runs_here))
         && (old.objects.ptr_eq(&new.objects) || old.cluster_with([group]) == new.cluster_with([group]))
 }
 
@@ -169,16 +173,27 @@ impl Service {
         let reboot = mark.restart_ordered.filter(|_| mark.asked == Some(Asked::Restart)).map(|it| it.0);
         assignment.reboot =
             reboot.filter(|id| permits.reboot.is_some_and(|it| it.0 == *id)).unwrap_or_default();
+        let cluster = state.cluster_with([&group.spec.id]).map(|it| it.read(Cluster::read));
+        if let Some(cluster) = &cluster {
+            let list = access::steps(state, cluster, &group.spec.id, member, credential::now());
+            assignment.access = serde_json::json!(list).to_string();
+        }
         let mut steps = None;
         if let Some(revision) = template_for(group, member, report, state.lineages.now) {
             let template = &group.template_of(revision).template;
             let found = match self.world.steps_of(&template.flavor).await {
-                // A backup needs no plugin.
-                Err(_) if assignment.backup != 0 => {
-                    assignment.version = format!("backup-{}", assignment.backup);
-                    return Ok((assignment, None));
+                Ok(found) => found,
+                // Neither a backup nor the end of a user's access needs a plugin.
+                Err(error) => {
+                    let parts = format!("{} {}", assignment.backup, assignment.access);
+                    assignment.version = api::token_id(parts.as_bytes()).as_str().to_owned();
+                    let is_new = cluster.is_some() && assignment.version != report.version;
+                    return if is_new || assignment.backup != 0 {
+                        Ok((assignment, None))
+                    } else {
+                        Err(no_steps(error))
+                    };
                 }
-                found => found.map_err(no_steps)?,
             };
             assignment.environment = found.environment.clone().into_iter().collect();
             if report.version.is_empty() && !report.applied.is_empty() && !mark.is_disrupted() {
@@ -189,19 +204,20 @@ impl Service {
                 let mode = if permits.install == update.since.0 { Mode::Install } else { Mode::Prepare };
                 assignment.set_mode(mode);
             }
-            if let Some(cluster) = state.cluster_with([&group.spec.id]) {
-                let cluster = cluster.read(Cluster::read);
-                let list = network::steps(state, &cluster, template, member);
+            if let Some(cluster) = &cluster {
+                let list = network::steps(state, cluster, template, member);
                 assignment.network = serde_json::json!(list).to_string();
-                let interval = check_interval(state, &cluster, self.replica.identity().node, member);
+                let interval = check_interval(state, cluster, self.replica.identity().node, member);
                 assignment.backup_check_interval_ms = interval.unwrap_or_default().as_millis() as u64;
             }
         }
-        let pb::AgentAssignment { tokens, managers, attempt, mode, network, patch, reboot, .. } = &assignment;
+        let pb::AgentAssignment { tokens, managers, attempt, mode, network, access, patch, reboot, .. } =
+            &assignment;
         let digests = steps.as_ref().map(|it| (&it.digest, &it.components, &it.environment));
         let backups = [assignment.backup, assignment.backup_check_interval_ms];
-        let parts =
-            serde_json::json!([tokens, managers, attempt, mode, network, patch, reboot, backups, digests]);
+        let parts = serde_json::json!([
+            tokens, managers, attempt, mode, network, access, patch, reboot, backups, digests
+        ]);
         assignment.version = api::token_id(parts.to_string().as_bytes()).as_str().to_owned();
         Ok((assignment, steps))
     }

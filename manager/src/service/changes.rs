@@ -10,6 +10,7 @@ mod expansion;
 pub(super) mod forecast;
 pub(super) mod groups;
 mod imports;
+mod limits;
 mod literal_secrets;
 mod losses;
 pub(super) mod masks;

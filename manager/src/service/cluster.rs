@@ -53,6 +53,10 @@ impl Cluster for Service {
 
     async fn backup_key(&self, request: Request<pb::BackupKeyRequest>) -> Answered<pb::BackupKeyReply> {
         let export = request.get_ref().exported;
+        // An export has an event of its own.
+        if !export {
+            self.record_disclosure(&request, "the backup key").await?;
+        }
         if export || self.read().await?.state.backup_key.is_none() {
             let id = model::RequestId(raft::unique());
             self.propose(id, &super::principal(&request), crate::managers::backup::use_key(export)).await?;
@@ -61,7 +65,8 @@ impl Cluster for Service {
         Ok(Response::new(pb::BackupKeyReply { key: key.unwrap_or_default() }))
     }
 
-    async fn backup(&self, _: Request<pb::BackupRequest>) -> Answered<Self::BackupStream> {
+    async fn backup(&self, request: Request<pb::BackupRequest>) -> Answered<Self::BackupStream> {
+        self.record_disclosure(&request, "the managers' state, with all keys and secrets,").await?;
         super::queue::take_turn_if(true).await?;
         // It contains everything that was acknowledged before.
         self.read().await?;
@@ -74,6 +79,15 @@ impl Cluster for Service {
 }
 
 impl Service {
+    /// The scheduled backups use the local socket, and are not recorded.
+    async fn record_disclosure<T: Sync>(&self, request: &Request<T>, what: &str) -> Result<(), api::Error> {
+        let change = model::Change::Disclose { what: what.to_owned() };
+        if super::token_of(request).is_some() && self.replica.published().state.level >= change.level() {
+            self.propose(model::RequestId(raft::unique()), &super::principal(request), change).await?;
+        }
+        Ok(())
+    }
+
     /// The status from the leader, or what this manager knows if it has none for a while or cannot reach it.
     pub(super) async fn or_stale(
         &self,

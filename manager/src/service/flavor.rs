@@ -5,13 +5,15 @@ use std::time::{Duration, Instant};
 use api::proto::flavors_server::Flavors;
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
-use model::{GroupId, GroupSpec, State};
+use model::access::LONGEST_LOGIN;
+use model::{GroupId, GroupSpec, Millis, Role, State, Timestamp};
 use spi::{Class, CredentialsRequest, Finding};
 use tokio::sync::Mutex;
 use tonic::{Request, Response};
 
 use super::answers::no_group;
-use super::{Answered, Service, package_sources, principal};
+use super::{Answered, Service, package_sources};
+use crate::auth::{Principal, credential};
 use crate::world::World;
 
 /// `infrakit doctor` waits for ten seconds.
@@ -26,20 +28,34 @@ impl Flavors for Service {
         let of_agents = state.groups.values().flat_map(|group| {
             self.world.check_agents(&state, group).into_iter().map(|finding| in_group(&group.spec, finding))
         });
-        let findings = of_groups.into_iter().flatten().chain(of_agents).chain(of_packages).collect();
+        let findings = of_groups
+            .into_iter()
+            .flatten()
+            .chain(of_agents)
+            .chain(of_packages)
+            .chain(self.check_grants(&state))
+            .collect();
         Ok(Response::new(pb::FlavorFindings { findings }))
     }
 
     async fn credentials(&self, request: Request<pb::CredentialsRequest>) -> Answered<pb::CredentialsReply> {
-        let user = principal(&request).to_string();
-        let pb::CredentialsRequest { group, format, lifetime_seconds } = request.into_inner();
+        let caller = request.extensions().get::<Principal>().cloned().ok_or_else(may_not_use)?;
+        let asked = request.into_inner();
         let state = self.read().await?.state;
+        let now = credential::now();
+        let request = credentials_for(&state, &caller, &asked, now)?;
+        let pb::CredentialsRequest { group, format, .. } = asked;
         let spec = &state.group(&GroupId::from(group.as_str())).ok_or_else(|| no_group(&group))?.spec;
         let what = format!("cannot issue a {} for group `{group}`", model::problem::excerpt(&format));
-        match self.world.credentials(spec, &CredentialsRequest::new(&format, &user, lifetime_seconds)).await {
+        match self.world.credentials(spec, &request).await {
             Ok(Some(text)) => {
+                let CredentialsRequest { user, login, lifetime_seconds, .. } = request;
                 tracing::info!(%group, %user, %format, lifetime_seconds, "issued credentials");
-                Ok(Response::new(pb::CredentialsReply { text }))
+                if !login.is_empty() {
+                    self.await_grant(&login).await;
+                }
+                let expires_ms = Some((now + Millis::seconds(lifetime_seconds)).0);
+                Ok(Response::new(pb::CredentialsReply { text, expires_ms }))
             }
             Ok(None) => Err(Error::new(Code::Invalid, what)
                 .cause(format!("its flavor `{}` does not issue such files", spec.template.flavor.plugin))
@@ -54,7 +70,42 @@ impl Flavors for Service {
     }
 }
 
+fn may_not_use() -> Error {
+    Error::new(Code::Forbidden, "this operation requires the role admin, or an entry in a cluster's Access")
+        .remedy("log in as an admin, or ask one for `infrakit cluster invite NAME`")
+}
+
+/// A pool of a cluster has credentials that end with the caller's login. Other groups have only an admin's.
+fn credentials_for(
+    state: &State,
+    caller: &Principal,
+    asked: &pb::CredentialsRequest,
+    now: Timestamp,
+) -> Result<CredentialsRequest, Error> {
+    let mut request = CredentialsRequest::new(&asked.format, &caller.name, asked.lifetime_seconds);
+    request.hosts.clone_from(&asked.hosts);
+    let is_pool = state.level >= 5 && state.cluster_with([&GroupId::from(asked.group.as_str())]).is_some();
+    let Some(login) = caller.login.as_ref().filter(|_| is_pool) else {
+        return if caller.role == Role::Admin { Ok(request) } else { Err(may_not_use()) };
+    };
+    state.tokens.get(&login.token).and_then(|it| it.kubernetes_rights()).ok_or_else(may_not_use)?;
+    let remaining = login.until.map_or(LONGEST_LOGIN, |end| end.since(now).min(LONGEST_LOGIN)).0 / 1000;
+    request.login = login.token.short().to_owned();
+    request.lifetime_seconds =
+        if asked.lasts_as_login { remaining } else { asked.lifetime_seconds.min(remaining) };
+    Ok(request)
+}
+
 impl Service {
+    /// A namespace that cannot be set up, or a revocation that has not reached Kubernetes.
+    fn check_grants(&self, state: &State) -> Option<pb::FlavorFinding> {
+        let what = self.granted.borrow().failure.clone()?;
+        let group = api::last_backup::cluster_in(state)?.1.groups.first()?.to_string();
+        let remedy =
+            "repair the cause; the leader keeps trying, and until then a removed user may still have access";
+        Some(pb::FlavorFinding { group, what, remedy: remedy.to_owned() })
+    }
+
     /// Only a manager on a machine that the boot service has set up has the repositories that a replacement would use.
     async fn check_packages(&self, state: &State) -> Option<pb::FlavorFinding> {
         // Any viewer can make this call, so concurrent calls share a result.

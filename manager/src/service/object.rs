@@ -37,13 +37,16 @@ pub(super) fn find<'a>(state: &'a State, key: &ObjectKey) -> Result<&'a ObjectSt
 #[tonic::async_trait]
 impl Objects for Service {
     async fn plan(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsPlan> {
-        let asks_plugins = role(&request) >= Role::Operator;
-        Ok(Response::new(self.plan_request(&mut request.into_inner(), asks_plugins).await?))
+        let (_, extensions, mut request) = request.into_parts();
+        let asks_plugins = self.limit_to_caller(&mut request, extensions.get(), false).await?;
+        Ok(Response::new(self.plan_request(&mut request, asks_plugins).await?))
     }
 
     async fn apply(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsApplied> {
         let by = principal(&request);
-        Ok(Response::new(self.apply_request(request.into_inner(), &by).await?))
+        let (_, extensions, mut request) = request.into_parts();
+        self.limit_to_caller(&mut request, extensions.get(), true).await?;
+        Ok(Response::new(self.apply_request(request, &by).await?))
     }
 
     async fn list(&self, request: Request<pb::ListObjectsRequest>) -> Answered<pb::ObjectList> {

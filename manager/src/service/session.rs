@@ -2,7 +2,7 @@
 
 use api::proto::sessions_server::Sessions;
 use api::{Code, Error, JoinToken, proto as pb};
-use model::access::{BadToken, LONGEST_LOGIN, LoginRules, Newcomer, Session, TokenId};
+use model::access::{BadToken, LONGEST_LOGIN, LoginRules, Newcomer, Owner, Session, TokenId};
 use model::command::NewToken;
 use model::{Actor, Change, Millis, Refusal, RequestId, Role, State};
 use tonic::{Request, Response};
@@ -94,6 +94,7 @@ impl Sessions for Service {
             manager: state.managers.get(&own).map(|it| it.name.clone()).unwrap_or_default(),
             other_managers: others.map(|(_, it)| it.address.clone()).collect(),
             now_ms: now.0,
+            token: caller.login.as_ref().map(|it| it.token.short().to_owned()).unwrap_or_default(),
         }))
     }
 
@@ -142,6 +143,8 @@ impl Service {
         parent: Option<TokenId>,
     ) -> Result<TokenId, Error> {
         let id = api::token_id(secret.as_bytes());
+        let state = self.replica.published().state;
+        let owner = parent.as_ref().and_then(|it| state.tokens.get(it)?.login_rules.owner.as_ref());
         let token = NewToken {
             id: id.clone(),
             role,
@@ -153,6 +156,7 @@ impl Service {
             login_rules: LoginRules {
                 lifetime: Some(lifetime),
                 session: Some(Session { parent }),
+                owner: owner.map(Owner::inherited),
                 ..LoginRules::default()
             },
         };

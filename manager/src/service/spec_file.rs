@@ -32,8 +32,8 @@ const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 impl SpecFiles for Service {
     async fn plan(&self, request: Request<pb::PlanSpecFileRequest>) -> Answered<pb::SpecFilePlan> {
         let role = role(&request);
-        let asks_plugins = role >= Role::Operator;
-        let pb::PlanSpecFileRequest { text, allow_missing_plugins, apply_set, prune } = request.into_inner();
+        let (_, extensions, request) = request.into_parts();
+        let pb::PlanSpecFileRequest { text, allow_missing_plugins, apply_set, prune } = request;
         let rejected = |problems| Ok(Response::new(pb::SpecFilePlan { problems, ..Default::default() }));
         let draft = match parse(text, self.about.plugin_schemas).await? {
             Ok(draft) => draft,
@@ -41,7 +41,11 @@ impl SpecFiles for Service {
         };
         let mut request =
             pb::ApplyObjectsRequest { apply_set, prune, ..objects_request(&draft, allow_missing_plugins) };
-        let plan = match self.plan_request(&mut request, asks_plugins).await {
+        let plan = async {
+            let asks_plugins = self.limit_to_caller(&mut request, extensions.get(), false).await?;
+            self.plan_request(&mut request, asks_plugins).await
+        };
+        let plan = match Box::pin(plan).await {
             Ok(plan) => plan,
             Err(error) if matches!(error.code, Code::Unavailable | Code::Busy | Code::Internal) => {
                 return Err(error.into());
@@ -67,7 +71,8 @@ impl SpecFiles for Service {
     }
 
     async fn apply(&self, request: Request<pb::ApplySpecFileRequest>) -> Answered<pb::ObjectsApplied> {
-        let (by, asked) = (principal(&request), request.into_inner());
+        let by = principal(&request);
+        let (_, extensions, asked) = request.into_parts();
         let id = api::request_id(&asked.request_id)?;
         confirmations(&asked.confirm, &[ConfirmedBy::User])?;
         let draft = parse(asked.text, self.about.plugin_schemas).await?.map_err(|problems| {
@@ -82,6 +87,7 @@ impl SpecFiles for Service {
             prune: asked.prune,
             ..objects_request(&draft, asked.allow_missing_plugins)
         };
+        self.limit_to_caller(&mut request, extensions.get(), true).await?;
         // A repeated request is not checked again, because its own commit has changed the plan.
         if !asked.plan_digest.is_empty() && !is_done(&self.read().await?.state, id)? {
             let plan = self.plan_request(&mut request, true).await?;

@@ -10,7 +10,8 @@ impl Change {
     pub fn level(&self) -> u32 {
         match self {
             Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
-            Change::WithSecrets { .. } => 5,
+            Change::WithSecrets { .. } | Change::Disclose { .. } => 5,
+            Change::CreateToken(new) if new.login_rules.owner.is_some() => 5,
             Change::Member(it) if it.order == Order::Reboot => 5,
             Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,
             Change::DeclareObjects { objects, .. } if objects.iter().any(|it| !it.confirmed.is_empty()) => 5,

@@ -18,9 +18,17 @@ use crate::limits::{MAX_LOGINS, MAX_SESSIONS, MOST_TOKENS};
 /// A token, for events.
 fn describe(id: &TokenId, token: &Token) -> String {
     let rules = &token.login_rules;
-    let role = if rules.only_resizes { "resizer" } else { token.role.as_str() };
+    let owner = rules.owner.as_ref().map(|it| format!(" of `{}`", it.person.name())).unwrap_or_default();
     let purpose = if rules.session.is_some() { SESSION_SUFFIX } else { "" };
-    format!("token {} for the role {role}{purpose}", id.short())
+    format!("token {}{owner} for the role {}{purpose}", id.short(), role_of(token))
+}
+
+fn role_of(token: &Token) -> String {
+    match token.personal_rights() {
+        Some(rights) => rights.to_string(),
+        None if token.login_rules.only_resizes => "resizer".to_owned(),
+        None => token.role.to_string(),
+    }
 }
 
 impl State {
@@ -77,7 +85,7 @@ impl State {
                         Login { name: name.to_owned(), key: key.to_owned(), at: self.time },
                     );
                 }
-                let role = self.tokens[id].role;
+                let role = role_of(&self.tokens[id]);
                 context.emit(
                     None,
                     Kind::PersonLoggedIn,
@@ -128,7 +136,7 @@ impl State {
         {
             self.tokens.remove(&siblings[0]);
         }
-        let token = Token {
+        let mut token = Token {
             role: new.role,
             created: now,
             by: context.by.to_string(),
@@ -140,6 +148,9 @@ impl State {
             login_rules: new.login_rules.clone(),
             logins: Vec::new(),
         };
+        if let Err(refusal) = self.bind_to_owner(&mut token) {
+            return Answer::Refused(refusal);
+        }
         let message = match &new.replaces {
             Some(old) => format!(
                 "token {} for the role {}, replacing the revoked token {}",
@@ -163,7 +174,7 @@ impl State {
     }
 
     /// Removes a token and its sessions.
-    fn remove_token(&mut self, id: &TokenId) -> Option<Token> {
+    pub(super) fn remove_token(&mut self, id: &TokenId) -> Option<Token> {
         for session in self.sessions_like(&Session { parent: Some(id.clone()) }) {
             self.tokens.remove(&session);
         }

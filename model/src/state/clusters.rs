@@ -12,7 +12,8 @@ use crate::ids::{GroupId, ObjectKey};
 use crate::objects::ObjectSpec;
 use crate::objects::change::ObjectDeclaration;
 use crate::objects::cluster::{
-    Backups, Cluster, ConfirmedBy, Requirement, check_change, check_flavor_change, is_cluster, peak_machines,
+    Access, Backups, Cluster, ConfirmedBy, Requirement, check_change, check_flavor_change, is_cluster,
+    peak_machines,
 };
 
 fn invalid(key: &ObjectKey, why: impl std::fmt::Display) -> Refusal {
@@ -56,7 +57,7 @@ impl State {
         )))
     }
 
-    fn stored_cluster(&self) -> Option<&ObjectState> {
+    pub(super) fn stored_cluster(&self) -> Option<&ObjectState> {
         self.objects.iter().find(|(key, it)| is_cluster(key) && !it.deleting).map(|(_, it)| &**it)
     }
 
@@ -77,6 +78,9 @@ impl State {
         let new = declaration.spec.read(Cluster::read);
         if new.groups.first() != old.groups.first() {
             return Err(invalid(key, "the control plane cannot move to another group"));
+        }
+        if old.access.has_permanent_key() && !new.access.has_permanent_key() {
+            return Err(invalid(key, Access::NO_PERMANENT_KEY));
         }
         let required = match check_change(&old, &new) {
             Err(_) if is_left_out(Protection::FixedFields) => return Ok(()),

@@ -15,6 +15,7 @@ use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
 use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, PruneRequest};
+use crate::objects::cluster::is_cluster;
 use crate::objects::owned;
 use crate::objects::takeover::{Import, Renames};
 
@@ -49,7 +50,9 @@ impl State {
         let mut removed = Vec::new();
         for item in objects {
             removed.extend(self.parts_removed_by(&item.spec));
+            let people = is_cluster(&item.spec.key).then(|| self.people());
             self.declare_object(context, item, origin)?;
+            people.inspect(|old| self.follow_people(context, old));
         }
         renames.parts.iter().try_for_each(|(from, to)| self.rename_part(context, from, to))?;
         objects.iter().filter(|it| it.allow_data_loss).for_each(|it| self.confirm_loss_of(it));

@@ -3,6 +3,7 @@ mod clusters;
 mod disruption;
 mod object_resize;
 mod objects;
+mod people;
 mod rebuild;
 mod seats;
 mod terraform;

@@ -220,11 +220,48 @@ pub struct CredentialsRequest {
     pub user: String,
     /// How long the credentials are to be valid.
     pub lifetime_seconds: u64,
+    /// The key in [`Grants::logins`] that decides what the credentials may do. Empty for an admin's, which cannot be revoked.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub login: String,
+    /// The names or addresses at which the user reaches the system, the preferred one first. Empty for those of its own network.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
+}
+
+/// Everybody who may use the system that a group runs. Whoever is missing has no access.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Grants {
+    /// By the ID of the login.
+    pub logins: BTreeMap<String, Grant>,
+    /// Every namespace in which someone has a role, whether or not they have logged in.
+    pub namespaces: Vec<String>,
+}
+
+/// What one login may do. It may read the list of nodes in any case.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Grant {
+    /// The permission in the whole system.
+    pub cluster: Option<Permission>,
+    /// The permissions in single namespaces.
+    pub namespaces: BTreeMap<String, Permission>,
+}
+
+/// A level of access.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Permission {
+    /// Reads everything but secrets.
+    View,
+    /// Also changes workloads and secrets.
+    Edit,
+    /// Has no limits.
+    Admin,
 }
 
 impl CredentialsRequest {
-    /// A request with all its fields.
+    /// A request for an admin's credentials.
     pub fn new(format: impl Into<String>, user: impl Into<String>, lifetime_seconds: u64) -> Self {
-        Self { format: format.into(), user: user.into(), lifetime_seconds }
+        Self { format: format.into(), user: user.into(), lifetime_seconds, ..Self::default() }
     }
 }

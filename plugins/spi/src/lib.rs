@@ -133,7 +133,10 @@ pub use backoff::Backoff;
 pub use bounds::{LONGEST_ID, LONGEST_TEXT};
 pub use call::{Call, Epoch, since_boot};
 pub use client::Client;
-pub use context::{AddOnStatus, Context, CredentialsRequest, Peer, PeerMember, Review, Scope, SecretValues};
+pub use context::{
+    AddOnStatus, Context, CredentialsRequest, Grant, Grants, Peer, PeerMember, Permission, Review, Scope,
+    SecretValues,
+};
 pub use directory::{Directory, Found};
 pub use error::{Class, Error, HELD_BY_WORKLOADS, STILL_RUNNING};
 pub use file::{AtomicFile, read_limited, read_text, replace_file, write_atomically};

@@ -17,6 +17,9 @@ const OPTIONS: &str = "agent-forwarding cert-authority command environment expir
     no-port-forwarding no-pty no-touch-required no-user-rc no-x11-forwarding permitlisten permitopen port-forwarding \
     principals pty restrict touch-required tunnel user-rc verify-required x11-forwarding";
 
+/// Begins the line of a user's key. Unlike a comment, an option survives in user data. By default, sshd ignores this one.
+const USER_MARK: &str = "environment=\"INFRAKIT_USER=";
+
 /// Why a text is not the expected key. Each message has the form `WHAT; REMEDY`, follows the text's name, and quotes no key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -169,6 +172,19 @@ impl AuthorizedKey {
             let is_valid = entry.option_names().all(is_known) && !options.contains(char::is_control);
             if is_valid { Ok(entry) } else { Err(KeyError::UnknownOption) }
         })
+    }
+
+    /// The same key, marked as that of a cluster's user. `expiry` is `YYYYMMDDHHMMSS`, from which sshd itself refuses the key.
+    pub fn of_user(&self, name: &str, expiry: Option<&str>) -> Self {
+        let mut options = vec![format!("{USER_MARK}{name}\"")];
+        options.extend(expiry.map(|it| format!("expiry-time=\"{it}\"")));
+        options.extend(Some(self.options.clone()).filter(|it| !it.is_empty()));
+        Self { options: options.join(","), key: self.key.clone() }
+    }
+
+    /// Whether the line comes from [`Self::of_user`].
+    pub fn is_of_user(&self) -> bool {
+        self.options.starts_with(USER_MARK)
     }
 
     /// Whether the key's owner can run commands of their own choice with the key itself.

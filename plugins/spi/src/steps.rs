@@ -40,6 +40,8 @@ pub enum Content {
     },
     /// Lines of an `authorized_keys` file. Keys that no step has named stay.
     AuthorizedKeys(Vec<String>),
+    /// The lines of an `authorized_keys` file that belong to a cluster's users, and are marked as such. Other marked lines are removed.
+    UserKeys(Vec<String>),
     /// Entries of the lists in a JSON object, by the list's key. An entry is identified by its text before the first `=`. Entries
     /// that the step has not named stay.
     JsonLists(BTreeMap<String, Vec<String>>),

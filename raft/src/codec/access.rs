@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use model::access::{
-    Authorities, Authority, BadToken, Login, LoginRules, Role, Rotation, Seat, Secret, Session, Token,
+    Authorities, Authority, BadToken, Login, LoginRules, Owner, Role, Rotation, Seat, Secret, Session, Token,
     TokenId,
 };
 use model::command::NewToken;
+use model::objects::cluster::{OidcIdentity, Person, Rights, UserRole};
 use model::{Generation, GroupId, InstanceId, LogIndex, Millis, Timestamp};
 
 use super::Corrupt;
@@ -97,6 +98,7 @@ pub(super) fn new_token(it: &NewToken) -> pb::CreateToken {
         login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
         only_resizes: it.login_rules.only_resizes,
         session: it.login_rules.session.as_ref().map(session),
+        owner: it.login_rules.owner.as_ref().map(owner),
     }
 }
 
@@ -114,7 +116,53 @@ pub(super) fn from_new_token(it: pb::CreateToken) -> Result<NewToken, Corrupt> {
             lifetime: it.login_lifetime_ms.map(Millis),
             only_resizes: it.only_resizes,
             session: it.session.map(from_session),
+            owner: it.owner.map(from_owner).transpose()?,
         },
+    })
+}
+
+fn owner(it: &Owner) -> pb::TokenOwner {
+    use pb::token_owner as wire;
+    let oidc = match it.person.clone() {
+        Person::User(_) => None,
+        Person::Oidc(OidcIdentity { issuer, client_id, subject, groups, .. }) => {
+            Some(wire::Oidc { issuer, client_id, subject, groups })
+        }
+    };
+    let namespace = |(name, role): (&String, &UserRole)| wire::Namespace {
+        name: name.clone(),
+        role: role.as_str().to_owned(),
+    };
+    pb::TokenOwner {
+        name: it.person.name().to_owned(),
+        oidc,
+        rights: it.rights.as_ref().map(|rights| wire::Rights {
+            role: rights.role.map(|role| role.as_str().to_owned()),
+            namespaces: rights.namespaces.iter().map(namespace).collect(),
+        }),
+        until: it.until.map(|at| at.0),
+        inviter: it.inviter.clone(),
+    }
+}
+
+fn from_owner(it: pb::TokenOwner) -> Result<Owner, Corrupt> {
+    let person = match it.oidc {
+        None => Person::User(it.name),
+        Some(pb::token_owner::Oidc { issuer, client_id, subject, groups }) => {
+            Person::Oidc(OidcIdentity { name: it.name, issuer, client_id, subject, groups })
+        }
+    };
+    let rights = it.rights.map(from_rights).transpose()?;
+    Ok(Owner { person, rights, until: it.until.map(Timestamp), inviter: it.inviter })
+}
+
+fn from_rights(it: pb::token_owner::Rights) -> Result<Rights, Corrupt> {
+    let role =
+        |name: String| UserRole::named(&name).ok_or_else(|| Corrupt(format!("the role `{name}` is unknown")));
+    let namespaces = it.namespaces.into_iter().map(|it| Ok((it.name, role(it.role)?)));
+    Ok(Rights {
+        role: it.role.map(role).transpose()?,
+        namespaces: namespaces.collect::<Result<_, Corrupt>>()?,
     })
 }
 
@@ -158,6 +206,7 @@ pub(super) fn token(id: &TokenId, it: &Token) -> pb::Token {
         login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
         only_resizes: it.login_rules.only_resizes,
         session: it.login_rules.session.as_ref().map(session),
+        owner: it.login_rules.owner.as_ref().map(owner),
     }
 }
 
@@ -181,6 +230,7 @@ pub(super) fn from_token(it: pb::Token) -> Result<(TokenId, Token), Corrupt> {
             lifetime: it.login_lifetime_ms.map(Millis),
             only_resizes: it.only_resizes,
             session: it.session.map(from_session),
+            owner: it.owner.map(from_owner).transpose()?,
         },
     };
     Ok((TokenId::new(it.id), token))

@@ -114,6 +114,7 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::ForgetVolumes(all) => {
             Wire::ForgetVolumes(pb::ForgetVolumes { volumes: volumes::references(all) })
         }
+        Change::Disclose { what } => Wire::Disclose(what.clone()),
         Change::WithSecrets { secrets, change } => Wire::WithSecrets(Box::new(pb::WithSecrets {
             secrets: secrets.iter().map(|(name, value)| secret(name, value)).collect(),
             change: nested(change, level),
@@ -286,6 +287,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             volumes: volumes::from_references(it.volumes)?,
             change: from_nested(it.change)?,
         },
+        Wire::Disclose(what) => Change::Disclose { what },
         Wire::WithSecrets(it) => {
             let secret = |set: pb::SetSecret| (SecretName::new(set.name), Secret::new(&set.value[..]));
             Change::WithSecrets {

@@ -21,6 +21,8 @@ pub struct MeshHost {
     pub node_address: Option<Ipv4Addr>,
     /// The port of its sshd, and that of its jump host.
     pub ssh_ports: Vec<u16>,
+    /// The account that SSH logs in to.
+    pub user: String,
 }
 
 /// Earlier releases stored the names of the fields as they were typed.
@@ -37,6 +39,7 @@ impl MeshHost {
             name: text("name").unwrap_or_default().to_owned(),
             node_address: text("private_address").or(text("address")).and_then(|it| it.parse().ok()),
             ssh_ports: [entry].into_iter().chain(field(entry, "jump")).map(port).collect(),
+            user: text("user").unwrap_or("root").to_owned(),
         }
     }
 

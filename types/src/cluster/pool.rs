@@ -135,7 +135,7 @@ impl NodePool {
     }
 
     pub(super) fn read_control_plane(pool: Field<'_>, cluster: &Field<'_>) -> Self {
-        let pool = pool.with_only(&[COMMON_KEYS, &["LoadBalancer"]].concat());
+        let pool = pool.with_only(&[COMMON_KEYS, &["LoadBalancer", "Address"]].concat());
         let size = pool.get("Size").number(1, 5).unwrap_or(3);
         if size.is_multiple_of(2) {
             let what = format!(

@@ -16,6 +16,9 @@ pub(crate) struct LoginArgs {
     /// First write the file's Access to the firewall; use this if your address has changed
     #[arg(long)]
     update_firewall: bool,
+    /// Also save the key of the backups, which a restore needs; the managers record that you have it
+    #[arg(long)]
+    backup_key: bool,
 }
 
 #[derive(Args)]
@@ -36,7 +39,9 @@ fn read_key(text: &str) -> Result<(String, Fingerprint), &'static str> {
 }
 
 pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure> {
-    output::done(global.output, &login::run(args.source.read().await?, args.update_firewall).await?)
+    let options =
+        login::Options { updates_firewall: args.update_firewall, saves_backup_key: args.backup_key };
+    output::done(global.output, &login::run(args.source.read().await?, options).await?)
 }
 
 pub(super) async fn update_credentials(source: &Source, global: &Global) -> Result<(), Failure> {

@@ -207,6 +207,7 @@ impl Arms {
             secret,
             name: "eve".into(),
             csr: if chance.random() { rubbish(chance) } else { self.csr.clone() },
+            id_token: String::new(),
         };
         let told = Services::over(channel).access().login(request).await.expect_err("it lets nobody in");
         let codes = [tonic::Code::PermissionDenied, tonic::Code::InvalidArgument];

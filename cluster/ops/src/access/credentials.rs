@@ -73,6 +73,13 @@ pub fn key_path(cluster: &str, key_id: &str) -> Result<PathBuf, Failure> {
     Ok(backup_key::directory()?.join(format!("{cluster}-{key_id}.key")))
 }
 
+/// Whether anyone has exported the cluster's backup key.
+pub(crate) async fn is_key_saved(client: &Client) -> Result<bool, Failure> {
+    let details =
+        client.call(async |it| it.nodes().inspect(api::proto::InspectNodeRequest::default()).await).await?;
+    Ok(details.backup_key == "Exported")
+}
+
 /// Saves the cluster's backup key on this machine. Returns the sentence that tells the operator.
 pub async fn save_key(client: &Client, cluster: &str) -> Result<String, Failure> {
     let key = fetch_key(client, false).await?;

@@ -111,6 +111,7 @@ pub(crate) fn of(
         );
         remove(&mut properties, &["ControlPlane"], &["LoadBalancer"]);
     }
+    remove(&mut properties, &["ControlPlane"], &["Address"]);
     // The networks of one Docker engine cannot overlap.
     if original.kind() == "docker" {
         remove(&mut properties, &["Provider"], &["Network"]);

@@ -18,7 +18,7 @@ use crate::bootstrap::follow::answered;
 use crate::console::Steps;
 use crate::exit;
 use crate::failure::Failure;
-use crate::login::session::free_ports;
+use crate::login::saved::free_ports;
 use crate::managers::connect::addresses;
 use crate::managers::requests::request_id;
 use crate::managers::temporary;

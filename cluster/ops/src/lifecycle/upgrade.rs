@@ -13,7 +13,7 @@ use spi::boot::Architecture;
 
 use super::handover::{read_program, upload_other_programs};
 use super::{agents, program};
-use crate::access::credentials::save_key;
+use crate::access::credentials;
 use crate::access::home;
 use crate::console::{self, confirm};
 use crate::control_plane::repair;
@@ -137,8 +137,9 @@ async fn upgrade(file: ClusterFile, options: &Options, host: Option<&str>) -> Re
         });
     }
     drop(steps);
-    if applied.cluster.backups.is_some() {
-        console::note(&save_key(&client, name).await?);
+    // A cluster of 0.5.0 without a storage gets its first backups now.
+    if applied.cluster.backups.is_some() && !credentials::is_key_saved(&client).await? {
+        console::note(&credentials::save_key(&client, name).await?);
     }
     agents::install_all(&file, &repair::groups(&applied), &client).await?;
     Ok(format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))

@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use api::{Client, proto as pb};
 use blueprint::{KUBERNETES_PORT, LOAD_BALANCER};
+use futures_util::future::join_all;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::access::docker;
 use crate::access::home::{self, Record};
 use crate::access::kubeconfig::{EXEC_API, Kubeconfigs};
+use crate::access::{docker, offline};
 use crate::console;
 use crate::failure::Failure;
 use crate::managers::{contexts, following, members};
+use crate::spec::file::ClusterFile;
 use crate::spec::update::stored;
 
 const CACHE: &str = "endpoint.json";
-/// kubectl keeps working for this long while the managers have no quorum.
+/// Of a certificate that cannot be revoked, as before feature level 5. Any other lasts as long as the login.
 const LIFETIME_SECONDS: i64 = 24 * 3600;
 /// Shorter than the replacement of a control plane.
 const RENEWAL_SECONDS: i64 = 120;
@@ -33,8 +35,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Endpoint {
     /// `HOST:PORT`.
     address: String,
+    /// The other addresses, for the time when no manager answers.
+    fallbacks: Vec<String>,
     /// In seconds since the Unix epoch.
     renewed_at: i64,
+    failed_at: i64,
+    expires_at: Option<i64>,
     probed_at: i64,
     /// As the managers have issued it. Null for a Swarm.
     kubeconfig: Value,
@@ -73,18 +79,52 @@ pub async fn load_balancer(client: &Client, name: &str) -> Option<String> {
     blueprint::public_address(spi::descriptions_from_json(&[instance]).ok()?.first()?)
 }
 
+/// The addresses that outlive the machines: `ControlPlane.Address`, and the load balancer's.
+pub(super) async fn stable_hosts(client: &Client, file: &ClusterFile) -> Vec<String> {
+    let balancer =
+        if file.cluster.has_load_balancer { load_balancer(client, &file.name).await } else { None };
+    file.cluster.address.clone().into_iter().chain(balancer).collect()
+}
+
+/// Where a client outside the cluster's network reaches the APIs, the stable addresses first.
+pub(super) async fn api_hosts(client: &Client, file: &ClusterFile) -> Result<Vec<String>, Failure> {
+    let logins = file.logins_with(Vec::new());
+    let machines = members::of_group(client, &file.control_plane()).await?;
+    let public = machines.iter().filter_map(|it| logins.login(it, None).ok()).map(|it| it.address);
+    Ok(stable_hosts(client, file).await.into_iter().chain(public).collect())
+}
+
+/// The hosts for a kubeconfig of `group`, beginning with one that answers. Empty if none does, or if the group is no cluster's pool.
+pub async fn kubernetes_hosts(client: &Client, group: &str) -> Result<Vec<String>, Failure> {
+    let Some(name) = members::cluster_name(client).await? else { return Ok(Vec::new()) };
+    let (file, _) = stored(client, &name).await?;
+    if file.cluster.groups.iter().all(|it| it.as_str() != group) {
+        return Ok(Vec::new());
+    }
+    let mut hosts = api_hosts(client, &file).await?;
+    let answers =
+        join_all(hosts.iter().map(async |it| is_listening(&host_and_port(it, KUBERNETES_PORT)).await)).await;
+    let Some(first) = answers.iter().position(|it| *it) else { return Ok(Vec::new()) };
+    hosts[..=first].rotate_right(1);
+    Ok(hosts)
+}
+
 /// Chooses an endpoint that answers, and gets a new certificate.
 pub async fn renew(client: &Client, name: &str, record: &Record) -> Result<Endpoint, Failure> {
     let (file, _) = stored(client, name).await?;
     let logins = file.logins_with(record.identities.clone());
     let is_kubernetes = file.cluster.is_kubernetes();
-    let mut machines = members::of_group(client, &file.control_plane()).await?;
+    let slots = members::by_slot(client, &file.control_plane()).await?;
+    if !record.identities.is_empty() {
+        offline::save(&logins, &slots)?;
+    }
+    let mut machines = Vec::from_iter(slots.into_iter().map(|(_, machine)| machine));
     // Docker connects by SSH.
     machines.sort_by_cached_key(|it| !is_kubernetes && !logins.knows_host_key(it));
     let mut candidates = Vec::new();
-    if is_kubernetes && file.cluster.has_load_balancer {
-        candidates
-            .extend(load_balancer(client, name).await.map(|it| (host_and_port(&it, KUBERNETES_PORT), None)));
+    if is_kubernetes {
+        let stable = stable_hosts(client, &file).await;
+        candidates.extend(stable.iter().map(|it| (host_and_port(it, KUBERNETES_PORT), None)));
     }
     for (machine, login) in machines.iter().filter_map(|it| Some((it, logins.login(it, None).ok()?))) {
         let first = login.jump.as_deref().unwrap_or(&login);
@@ -113,9 +153,13 @@ pub async fn renew(client: &Client, name: &str, record: &Record) -> Result<Endpo
             group: file.control_plane(),
             format: "kubeconfig".into(),
             lifetime_seconds: LIFETIME_SECONDS as u64,
+            lasts_as_login: true,
+            hosts: Vec::new(),
         };
-        let text = client.call(async |it| it.flavors().credentials(request.clone()).await).await?.text;
-        endpoint.kubeconfig = serde_json::from_str(&text)
+        let reply = client.call(async |it| it.flavors().credentials(request.clone()).await).await?;
+        endpoint.fallbacks = candidates.iter().map(|it| it.0.clone()).collect();
+        endpoint.expires_at = reply.expires_ms.map(|it| (it / 1000).cast_signed());
+        endpoint.kubeconfig = serde_json::from_str(&reply.text)
             .map_err(|it| Failure::new("the issued kubeconfig is not valid").cause(it.to_string()))?;
     } else if let Some(machine) = chosen.1 {
         docker::select(&logins, machine).await?;
@@ -147,6 +191,7 @@ pub(crate) fn renew_at_next_use(name: &str) -> Result<(), Failure> {
     if endpoint.renewed_at == 0 {
         return Ok(());
     }
+    endpoint.failed_at = 0;
     endpoint.renewed_at = endpoint.renewed_at.min(Timestamp::now().as_second() - RENEWAL_SECONDS);
     endpoint.save(name)
 }
@@ -167,6 +212,25 @@ impl Endpoint {
         }
         self.probed_at = now;
         is_listening(&self.address).await && self.save(name).is_ok()
+    }
+
+    /// When kubectl should stop using the certificate.
+    fn usable_until(&self) -> i64 {
+        self.expires_at.unwrap_or(self.renewed_at + LIFETIME_SECONDS - RENEWAL_SECONDS)
+    }
+
+    /// Without the managers, moves on to an API server that answers, and postpones the next renewal.
+    async fn continue_offline(&mut self, name: &str) -> Result<(), Failure> {
+        self.failed_at = Timestamp::now().as_second();
+        if !is_listening(&self.address).await {
+            let answers = join_all(self.fallbacks.iter().map(|it| is_listening(it))).await;
+            if let Some(at) = answers.iter().position(|it| *it) {
+                self.address.clone_from(&self.fallbacks[at]);
+                self.update_kubeconfigs(name)?;
+                note_new_address(&self.address);
+            }
+        }
+        self.save(name)
     }
 
     /// Returns a command that uses the entry.
@@ -196,37 +260,43 @@ impl Endpoint {
         let status = json!({
             "clientCertificateData": pem("client-certificate-data"),
             "clientKeyData": pem("client-key-data"),
-            "expirationTimestamp": Timestamp::from_second(self.renewed_at + LIFETIME_SECONDS - RENEWAL_SECONDS).ok().map(|it| it.to_string()),
+            "expirationTimestamp": Timestamp::from_second(self.usable_until()).ok().map(|it| it.to_string()),
         });
         json!({"apiVersion": EXEC_API, "kind": "ExecCredential", "status": status})
     }
 }
 
+fn note_new_address(address: &str) {
+    console::note(&format!(
+        "infrakit: the kubeconfig now points to {address}; if this command fails, repeat it"
+    ));
+}
+
 /// Returns the credential that kubectl expects. Docker needs none.
 pub async fn refresh(name: &str) -> Result<Option<Value>, Failure> {
+    const REMEDY: &str = "log in again with `infrakit cluster join` or `infrakit cluster login FILE`";
     model::objects::cluster::check_name(name).map_err(Failure::usage)?;
     let mut endpoint = Endpoint::load(name)?;
-    let age = Timestamp::now().as_second() - endpoint.renewed_at;
-    if !(0..RENEWAL_SECONDS).contains(&age) || !endpoint.still_listens(name).await {
+    let now = Timestamp::now().as_second();
+    let is_usable = now < endpoint.usable_until();
+    let age = now - endpoint.renewed_at.max(endpoint.failed_at);
+    if !is_usable || !(0..RENEWAL_SECONDS).contains(&age) || !endpoint.still_listens(name).await {
         match renew_with_saved_login(name).await {
             Ok(new) => {
                 if let Err(failure) = new.update_kubeconfigs(name) {
                     console::warn(&format!("infrakit: cannot update the kubeconfig: {}", failure.what));
                 } else if new.address != endpoint.address && !new.kubeconfig.is_null() {
-                    console::note(&format!(
-                        "infrakit: the kubeconfig now points to {}; if this command fails, repeat it",
-                        new.address
-                    ));
+                    note_new_address(&new.address);
                 }
                 endpoint = new;
             }
-            Err(failure) if age < LIFETIME_SECONDS - RENEWAL_SECONDS => {
-                console::warn(&format!(
-                    "infrakit: {}; if this error persists, run `infrakit cluster login FILE`",
-                    failure.what
-                ));
+            // SSH needs no certificate.
+            Err(failure) if is_usable || endpoint.kubeconfig.is_null() && endpoint.renewed_at != 0 => {
+                console::warn(&format!("infrakit: {}; if this error persists, {REMEDY}", failure.what));
+                // The certificate works even if this cannot be saved.
+                let _ = endpoint.continue_offline(name).await;
             }
-            Err(failure) => return Err(failure.remedy("run `infrakit cluster login FILE`")),
+            Err(failure) => return Err(failure.remedy(REMEDY)),
         }
     }
     Ok((!endpoint.kubeconfig.is_null()).then(|| endpoint.exec_credential()))

@@ -12,34 +12,24 @@ use blueprint::{MANAGER_PORT, api_ports};
 use model::Description;
 use tokio::process::Child;
 
-use super::endpoint::{self, host_and_port, is_blocked, is_listening};
+use super::endpoint::{host_and_port, is_blocked, is_listening};
+use super::saved::{self, free_ports};
 use crate::access::connection::cannot_start;
-use crate::access::credentials::save_key;
 use crate::access::docker;
-use crate::access::home::{self, Record, StoredPhase, is_drill};
+use crate::access::home::{self, Record, StoredPhase};
 use crate::access::kubeconfig::Kubeconfigs;
 use crate::access::ssh::Remote;
 use crate::failure::Failure;
 use crate::managers::connect::addresses;
-use crate::managers::contexts::{self, Context, ManagedCluster};
+use crate::managers::contexts::{self, Context};
 use crate::managers::requests::request_id;
-use crate::managers::{following, token_login};
+use crate::managers::token_login;
 use crate::provider::account::{Asset, summary};
 use crate::spec::file::ClusterFile;
 use crate::{console, exit};
 
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-const STATUS_COMMAND: &str = "infrakit status";
-
-pub(crate) fn free_ports() -> Result<[u16; 2], Failure> {
-    let both = || {
-        let one = TcpListener::bind("127.0.0.1:0")?;
-        let other = TcpListener::bind("127.0.0.1:0")?;
-        Ok([one.local_addr()?.port(), other.local_addr()?.port()])
-    };
-    both().map_err(|it: std::io::Error| Failure::new("cannot listen on a local port").cause(it.to_string()))
-}
 
 /// Forwards local ports to `HOST:PORT` as the machine sees them. `ssh` ends when its input closes, even if this program is killed.
 pub(crate) async fn forward(remote: &Remote, ports: &[(u16, String)]) -> Result<Child, Failure> {
@@ -106,9 +96,10 @@ impl Session {
 
     async fn on(file: &ClusterFile, machine: &Description) -> Result<Self, Failure> {
         let remote = file.logins().remote(machine, None)?;
+        let name = file.own_user().map(|it| format!(" --name={it}")).unwrap_or_default();
         let output = remote
             .run(&format!(
-                "/usr/bin/infrakit -H {SOCKET} token create --role admin --once --expires 10m -o name"
+                "/usr/bin/infrakit -H {SOCKET} token create --role admin --once --expires 10m{name} -o name"
             ))
             .await?;
         let token: JoinToken =
@@ -156,72 +147,20 @@ impl Session {
         file: &ClusterFile,
         record: &mut Record,
     ) -> Result<String, Failure> {
-        record.id = self.client.status().await?.cluster;
-        // These managers are not those of the restore, which has not got as far as to replace them.
-        if record.phase.is_before_hand_over() {
-            record.restores = None;
-        }
-        record.identities = file.identities();
-        record.tunnel =
-            self.tunnel.as_ref().map(|_| record.tunnel.map_or_else(free_ports, Ok)).transpose()?;
-        let cluster = Some(ManagedCluster { id: record.id.clone(), control_plane: file.control_plane() });
-        let balancer = endpoint::load_balancer(&self.client, &file.name)
-            .await
-            .map(|it| host_and_port(&it, MANAGER_PORT));
-        let managers = match record.tunnel {
-            Some([port, _]) => format!("127.0.0.1:{port}"),
-            None => contexts::join([self.context.managers.as_str()].into_iter().chain(balancer.as_deref())),
-        };
-        let context = Context { managers, cluster, ..self.context.clone() };
-        let is_usable = |name: &str| {
-            contexts::load(name).is_ok_and(|old| old.is_none_or(|it| it.cluster == context.cluster))
-        };
-        let name = home::first_name(&file.name, is_usable);
-        // A default context would redirect the commands that are meant for a manager on this machine.
-        let has_manager = crate::managers::connect::local_managers()
-            .split(',')
-            .any(|it| api::local::socket_of(it).is_some());
-        let is_default = is_usable(contexts::DEFAULT) && !has_manager && !is_drill(&file.name);
-        for name in [name.as_str()].into_iter().chain(is_default.then_some(contexts::DEFAULT)) {
-            contexts::save(name, &context)?;
-            if self.tunnel.is_none() {
-                following::discover(name).await;
-            }
-        }
-        let command =
-            match is_default && contexts::is_current(contexts::DEFAULT) || contexts::is_current(&name) {
-                true => STATUS_COMMAND.to_owned(),
-                false => format!("infrakit --host {name} status"),
-            };
-        record.context = Some(name);
-        record.enter(&file.name, StoredPhase::Running)?;
-        home::remove_directory(&home::directory(&file.name)?.join("manager")).map(|()| command)
+        saved::save_context(&self.client, &self.context, self.tunnel.is_some(), file, record).await
     }
 
-    /// Also saves the kubeconfig entry or the Docker context, and the backup key. Returns the commands to try, as indented lines.
+    /// Also saves the kubeconfig entry or the Docker context. Returns the commands to try, as indented lines.
     pub(crate) async fn save_all(&self, file: &ClusterFile, record: &mut Record) -> Result<String, Failure> {
-        let mut status = self.save_context(file, record).await?;
-        if let Some(name) = record.context.as_ref().filter(|_| status != STATUS_COMMAND) {
-            status += &format!("    # or select it with `infrakit context use {name}`");
-        }
-        let endpoint = endpoint::renew(&self.client, &file.name, record).await?;
-        let nodes = if file.cluster.is_kubernetes() {
-            let configs = Kubeconfigs::open(&file.name)?;
-            record.kubeconfig = Some(configs.path());
-            record.enter(&file.name, StoredPhase::Running)?;
-            endpoint.save_kubeconfig(&file.name, configs)?
-        } else {
+        let status = self.save_context(file, record).await?;
+        if !file.cluster.is_kubernetes() {
             docker::warn_of_login_output(&self.remote).await;
-            format!("docker --context {} node ls", docker::add(&file.name)?)
-        };
+        }
+        let tools = saved::save_tools(&self.client, file, record).await?;
         let tunnel = record
             .tunnel
             .map(|_| format!("  infrakit cluster tunnel {} &    # only SSH is reachable\n", file.argument()));
-        let key = match file.cluster.backups {
-            Some(_) => format!("\n{}", save_key(&self.client, &file.name).await?),
-            None => String::new(),
-        };
-        Ok(format!("{}  {nodes}\n  {status}{key}", tunnel.unwrap_or_default()))
+        Ok(format!("{}  {tools}\n  {}", tunnel.unwrap_or_default(), saved::with_hint(status, record)))
     }
 }
 

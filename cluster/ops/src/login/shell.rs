@@ -6,15 +6,21 @@ use model::Description;
 use spi::Location;
 
 use super::endpoint::host_and_port;
-use super::session::{self, Session, forward, free_ports};
+use super::saved::free_ports;
+use super::session::{self, Session, forward};
 use crate::access::connection::cannot_start;
 use crate::access::home::Record;
-use crate::exit;
+use crate::access::offline;
+use crate::access::ssh::Remote;
 use crate::failure::Failure;
 use crate::managers::members;
 use crate::provider::account::Account;
 use crate::spec::file::ClusterFile;
 use crate::spec::update::stored;
+use crate::{console, exit};
+
+/// Longer than an election.
+const OFFLINE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(4);
 
 async fn describe(client: &Client, member: &str) -> Result<Description, Failure> {
     let request = pb::DescribeMemberRequest { member: member.to_owned() };
@@ -24,25 +30,37 @@ async fn describe(client: &Client, member: &str) -> Result<Description, Failure>
 
 /// Returns the exit code of the command.
 pub async fn ssh(client: Client, member: &str, command: &[String]) -> Result<u8, Failure> {
-    let machine = describe(&client, member).await?;
-    let clusters = diagnosis::reads::objects(&client, "cluster").await?;
-    let name = clusters.first().and_then(|it| it.name.strip_prefix("cluster/")).ok_or_else(|| {
+    let status = match offline::ssh(member) {
+        Some(mut ssh)
+            if describe(&client.clone().with_deadline(OFFLINE_TIMEOUT), member)
+                .await
+                .is_err_and(|it| it.exit == exit::UNREACHABLE) =>
+        {
+            console::warn("the managers do not answer, so this uses the machine's last known address");
+            ssh.args(command).status().await
+        }
+        _ => remote_of(&client, member).await?.ssh(&[]).args(command).status().await,
+    };
+    Ok(status.map_err(cannot_start)?.code().map_or(exit::FAILED, |it| it as u8))
+}
+
+async fn remote_of(client: &Client, member: &str) -> Result<Remote, Failure> {
+    let machine = describe(client, member).await?;
+    let name = &members::cluster_name(client).await?.ok_or_else(|| {
         Failure::new(
             "these managers were not created by `infrakit cluster create`, so `infrakit ssh` has no SSH user or key for their machines",
         )
         .remedy("write an SSH configuration with `infrakit inventory`")
         .exit(exit::NOT_FOUND)
     })?;
-    let (file, _) = stored(&client, name).await?;
+    let (file, _) = stored(client, name).await?;
     let saved = Record::load(name)?.identities;
     let logins = if saved.is_empty() { file.logins() } else { file.logins_with(saved) };
-    let control_plane = members::of_group(&client, &file.control_plane()).await?;
+    let control_plane = members::of_group(client, &file.control_plane()).await?;
     let is_direct = control_plane.iter().any(|it| it.id == machine.id)
         || file.blueprint.login(&file.cluster, &machine).is_some();
     let through = if is_direct { None } else { Some(logins.first_reachable(&control_plane).await?) };
-    let remote = logins.remote(&machine, through)?;
-    let status = remote.ssh(&[]).args(command).status().await.map_err(cannot_start)?;
-    Ok(status.code().map_or(exit::FAILED, |it| it as u8))
+    logins.remote(&machine, through)
 }
 
 pub struct Tunnel {

@@ -41,7 +41,10 @@ pub async fn client(host: Option<&str>) -> Result<Client, Failure> {
     let (addresses, context) = managers(host)?;
     match context {
         Some(_) => saved_client(host),
-        None => Ok(Client::new(&addresses, token_login::from_environment(&addresses).await?.as_ref())?),
+        None => match token_login::from_environment(&addresses).await? {
+            Some(context) => following::client(following::UNSAVED, context),
+            None => Ok(Client::new(&addresses, None)?),
+        },
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::contexts::{self, Context, Discovered};
+use super::members;
 use crate::exit;
 use crate::failure::Failure;
 
@@ -20,6 +21,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 /// A login succeeds even if the addresses do not arrive.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The name for a login that lasts only for this process. No saved context can have it.
+pub(super) const UNSAVED: &str = "";
 
 /// The context that this process uses, from its first use on.
 static IN_USE: OnceLock<Session> = OnceLock::new();
@@ -34,8 +38,15 @@ struct Session {
 impl Session {
     /// Managers advertise only their first address, which is the private one. `None` until the leader has listed the machines.
     async fn public_addresses(&self) -> Option<Vec<String>> {
-        let Some(cluster) = &self.context.cluster else { return Some(Vec::new()) };
-        let slots = diagnosis::reads::group(&self.client, &cluster.control_plane).await.ok()?.slots;
+        let control_plane = match &self.context.cluster {
+            Some(cluster) => cluster.control_plane.clone(),
+            None => match members::cluster_name(&self.client).await {
+                Ok(Some(name)) => blueprint::group_name(&name, blueprint::CONTROL_PLANE),
+                Err(error) if error.code == api::Code::Unavailable => return None,
+                _ => return Some(Vec::new()),
+            },
+        };
+        let slots = diagnosis::reads::group(&self.client, &control_plane).await.ok()?.slots;
         let others = slots.iter().flat_map(|it| it.addresses.iter().skip(1)).filter(|it| !it.contains(':'));
         let is_listed = slots.iter().any(|it| !it.addresses.is_empty());
         is_listed.then(|| others.map(|it| format!("{it}:{}", blueprint::MANAGER_PORT)).collect())
@@ -55,14 +66,16 @@ impl Session {
 
 /// Names the repair if no manager of the context in use was reached.
 pub fn explain(failure: Failure) -> Failure {
-    let Some(Session { name, client, context }) = IN_USE.get() else { return failure };
+    let Some(Session { name, client, context }) = IN_USE.get().filter(|it| it.name != UNSAVED) else {
+        return failure;
+    };
     let repair = match context.cluster {
         Some(_) if context.managers.starts_with("127.0.0.1:") => {
             "this context connects through an SSH tunnel, so keep `infrakit cluster tunnel FILE` running"
                 .to_owned()
         }
         Some(_) => {
-            "run `infrakit cluster login FILE`, with --update-firewall if your address has changed, or \
+            "run `infrakit cluster join` with a new invitation, or `infrakit cluster login FILE`, with --update-firewall if your address has changed, or \
              `infrakit cluster restore FILE` if the control plane is lost"
                 .to_owned()
         }

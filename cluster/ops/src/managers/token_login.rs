@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{
-    Addresses, CertificateRequest, Client, Code, Credentials, Fingerprint, JoinToken, proto as pb, tls,
-};
+use api::{Addresses, CertificateRequest, Client, Code, Fingerprint, JoinToken, proto as pb, tls};
 use tokio::sync::OnceCell;
 
 use super::contexts::{self, Context};
@@ -15,22 +13,37 @@ use crate::failure::Failure;
 
 /// Has the cluster that issued the token sign a certificate for this user.
 pub async fn log_in(at: &Addresses, token: &JoinToken, name: &str) -> Result<Context, Failure> {
-    let no_key = |error: api::BadCertificate| Failure::new(error.to_string());
-    let request = CertificateRequest::new().map_err(no_key)?;
-    let tls = tls::newcomer(token.authority).map_err(no_key)?;
-    let asked = pb::LoginRequest {
+    let proof = pb::LoginRequest {
         secret: token.secret.expose().to_vec(),
         name: name.to_owned(),
-        csr: request.der().to_vec(),
+        ..Default::default()
     };
+    log_in_with(at, token.authority, proof).await
+}
+
+/// `proof` has a token's secret, or an ID token. It is sent only to managers with this `authority`.
+pub(crate) async fn log_in_with(
+    at: &Addresses,
+    authority: Fingerprint,
+    proof: pb::LoginRequest,
+) -> Result<Context, Failure> {
+    let no_key = |error: api::BadCertificate| Failure::new(error.to_string());
+    let request = CertificateRequest::new().map_err(no_key)?;
+    let tls = tls::newcomer(authority).map_err(no_key)?;
+    let asked = pb::LoginRequest { csr: request.der().to_vec(), ..proof };
     let reply = Client::with_tls(at, Some(tls))?
         .one_at_a_time()
         .call(async |c| c.access().login(asked.clone()).await)
         .await;
     let reply = reply.map_err(|error| match error.code {
         // The default remedy, to log in, does not help here.
+        Code::Forbidden if !asked.id_token.is_empty() => {
+            Failure::from(error).remedy("ask a cluster admin to check Access.OIDC")
+        }
         Code::Forbidden => Failure::from(error).remedy("ask a cluster admin for a new token"),
-        Code::Invalid if name.is_empty() => Failure::usage("cannot determine your user name; pass --name"),
+        Code::Invalid if asked.name.is_empty() => {
+            Failure::usage("cannot determine your user name; pass --name")
+        }
         _ => Failure::from(error),
     })?;
     let credentials = request.granted(reply.certificate, reply.trusted).to_pem();
@@ -43,9 +56,9 @@ pub async fn log_in(at: &Addresses, token: &JoinToken, name: &str) -> Result<Con
     })
 }
 
-/// Credentials for the token in `INFRAKIT_TOKEN`, which last for this process only. None if there is no token, or if a manager's
+/// A login with the token in `INFRAKIT_TOKEN`, which lasts for this process only. None if there is no token, or if a manager's
 /// local socket authenticates the user: boot scripts have the variable set to a manager's join token.
-pub(crate) async fn from_environment(at: &Addresses) -> Result<Option<Credentials>, Failure> {
+pub(crate) async fn from_environment(at: &Addresses) -> Result<Option<Context>, Failure> {
     static LOGIN: OnceCell<Context> = OnceCell::const_new();
     let text = std::env::var("INFRAKIT_TOKEN").unwrap_or_default();
     let is_local = |address: &str| address.contains('/') || api::local::socket_of(address).is_some();
@@ -58,7 +71,7 @@ pub(crate) async fn from_environment(at: &Addresses) -> Result<Option<Credential
             .remedy("set it to the output of `infrakit token create`, or unset it")
     })?;
     let user = user_name("token");
-    LOGIN.get_or_try_init(|| log_in(at, &token, &user)).await?.credentials().map(Some)
+    Ok(Some(LOGIN.get_or_try_init(|| log_in(at, &token, &user)).await?.clone()))
 }
 
 /// Creates a token. The secret is created here; only its digest is sent.
@@ -71,6 +84,11 @@ pub async fn create_token(request: pb::CreateTokenRequest, client: &Client) -> R
     let request =
         pb::CreateTokenRequest { request_id: request_id(), id: token.id().as_str().to_owned(), ..request };
     let reply = client.call(async |c| c.access().create_token(request.clone()).await).await?;
+    if let Some(end) =
+        reply.owner_expires_ms.and_then(|it| jiff::Timestamp::from_millisecond(it.cast_signed()).ok())
+    {
+        crate::console::note(&format!("this ends with its owner's access, at {end:.0}"));
+    }
     token.authority = Fingerprint::of(&reply.authority.into());
     Ok(token)
 }

@@ -1,8 +1,10 @@
-//! The keys in `Access.SSHKey`, and the logins that use them.
+//! The keys in `Access.SSHKey` and `Access.Users`, and the logins that use them.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use cluster_expand::user_keys::MAX_KEY_BYTES;
+use model::objects::cluster::User;
 use spi::ssh_keys::{AuthorizedKey, PublicKey, is_key_text};
 
 use super::file::ClusterFile;
@@ -10,9 +12,6 @@ use crate::access::home;
 use crate::access::identities::{Identities, read_public_file};
 use crate::access::ssh::{Logins, quoted};
 use crate::failure::Failure;
-
-/// The keys are part of the user data, of which EC2 takes 16 KiB.
-const MAX_KEY_BYTES: usize = 8 << 10;
 
 impl ClusterFile {
     /// The value for `Resolved`: the keys as lines of `authorized_keys`, without comments and repetitions.
@@ -69,7 +68,9 @@ impl ClusterFile {
     /// The keys of the file, as far as this machine can read them, and those of the stored cluster.
     fn login_keys(&self) -> Vec<PublicKey> {
         let stored = self.cluster.resolved.get(blueprint::Cluster::SSH_KEY);
-        let entries = self.cluster.access.ssh_keys.iter().chain(stored);
+        let of_users = self.cluster.access.people.users.values().flat_map(|it| &it.ssh_keys);
+        let entries =
+            self.cluster.access.ssh_keys.iter().chain(stored).chain(of_users).filter(|it| !it.is_empty());
         let keys = entries.filter_map(|it| self.read_entry("", it).ok()).flatten();
         keys.filter(AuthorizedKey::allows_commands).map(|it| it.key).collect()
     }
@@ -79,9 +80,24 @@ impl ClusterFile {
         Identities::find(&self.name, keys, &Vec::from_iter(paths.map(|it| self.local_path(it))))
     }
 
-    /// Fails unless `ssh` can log in with one of these lines of `authorized_keys`.
+    /// The admin in `Access.Users` whose private key this machine has.
+    pub(crate) fn own_user(&self) -> Option<&str> {
+        let mut users = self.cluster.access.people.users.iter().filter(|(_, it)| !it.ssh_keys.is_empty());
+        let has_key = |user: &User| {
+            let entries = AuthorizedKey::parse_all(&user.ssh_keys.join("\n")).unwrap_or_default();
+            Identities::find(&self.name, &Vec::from_iter(entries.into_iter().map(|it| it.key)), &[])
+                .check()
+                .is_ok()
+        };
+        users.find(|(_, it)| has_key(it)).map(|(name, _)| name.as_str())
+    }
+
+    /// Fails unless `ssh` can log in with one of these lines of `authorized_keys`, or as an admin whose access does not expire.
     pub(crate) fn check_private_key(&self, authorized_keys: &str) -> Result<(), Failure> {
-        let entries = AuthorizedKey::parse_all(authorized_keys)
+        let lines = [authorized_keys]
+            .into_iter()
+            .chain(self.cluster.access.people.permanent_keys().map(String::as_str));
+        let entries = AuthorizedKey::parse_all(&Vec::from_iter(lines).join("\n"))
             .map_err(|it| self.invalid(format!("Access.SSHKey {it}")))?;
         let keys =
             Vec::from_iter(entries.into_iter().filter(AuthorizedKey::allows_commands).map(|it| it.key));

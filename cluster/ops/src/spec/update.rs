@@ -53,7 +53,7 @@ async fn not_stored(client: &Client, name: &str) -> Failure {
 
 fn not_logged_in(name: &str) -> Failure {
     Failure::new(format!("this machine is not connected to a cluster named `{name}`"))
-        .remedy("run `infrakit cluster create FILE` (--dry-run shows its plan), or `infrakit cluster login FILE` if it exists; nothing was changed")
+        .remedy("run `infrakit cluster create FILE` (--dry-run shows its plan), or `infrakit cluster join` or `cluster login FILE` if it exists; nothing was changed")
         .exit(exit::NOT_FOUND)
 }
 
@@ -176,9 +176,9 @@ impl ClusterUpdate {
         let name = &self.file.name;
         let mut required =
             BTreeSet::from_iter(needs.iter().filter_map(|it| Requirement::from_code(&it.code)));
-        // The managers may have the access key of another bucket, and the saved backup key may be on another machine.
+        // The managers may have the access key of another bucket.
         if required.contains(&Requirement::BackupStorageChecked) {
-            required.extend([Requirement::AccessKeyStored, Requirement::BackupKeySaved]);
+            required.insert(Requirement::AccessKeyStored);
         }
         for need in needs.iter().filter(|it| it.code == Requirement::Downtime.code()) {
             confirm(yes, &format!("This changes cluster `{name}`: {}", need.reason), name).await?;
@@ -210,7 +210,7 @@ impl ClusterUpdate {
         let file = &self.file;
         let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.authorized_keys(), Ok)?;
         file.check_private_key(&key)?;
-        if file.blueprint.features().hosts {
+        if file.blueprint.features().hosts && !key.is_empty() {
             self.check_hosts_accept(&key, client).await?;
         }
         let mut record = Record::load(&file.name)?;

@@ -205,7 +205,8 @@ fn resolve_keys(cluster: &mut Cluster, old: &Cluster, sent: &str) -> Result<(), 
         }
         sent => sent,
     };
-    let keys = AuthorizedKey::parse_all(text).map_err(|error| mistake(format!("Access.SSHKey {error}")))?;
+    let keys = if entries.is_empty() { Ok(Vec::new()) } else { AuthorizedKey::parse_all(text) };
+    let keys = keys.map_err(|error| mistake(format!("Access.SSHKey {error}")))?;
     let lines = Vec::from_iter(keys.iter().map(ToString::to_string));
     // Another order is no reason to replace a machine.
     let stored = cluster.resolved.get(SSH_KEY).and_then(|it| AuthorizedKey::parse_all(it).ok());

@@ -117,12 +117,19 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
     let shrinks_to_one = new.control_plane.size.min() == 1 && old.control_plane.size.min() > 1;
     let changes_key = new.access.ssh_keys != old.access.ssh_keys
         || new.resolved.get(Cluster::SSH_KEY) != old.resolved.get(Cluster::SSH_KEY);
+    // A mistyped key may be all that is left.
+    let keeps_a_key = !new.access.ssh_keys.is_empty()
+        || new
+            .access
+            .people
+            .permanent_keys()
+            .any(|key| old.access.people.permanent_keys().any(|it| it == key));
     let moves_backups = backup_place(new) != backup_place(old);
     let has_bucket = matches!(backup_place(new), Some((BackupLocation::Bucket { .. }, _)));
     let applies = |requirement: &Requirement| match requirement {
         Requirement::SingleControlPlane => shrinks_to_one,
         Requirement::RemoveBackupStorage => old.backup_storage().is_some() && new.backup_storage().is_none(),
-        Requirement::SshKeyChecked => changes_key,
+        Requirement::SshKeyChecked => changes_key || !keeps_a_key && new.access.people != old.access.people,
         Requirement::BackupStorageChecked => moves_backups && new.backup_storage().is_some(),
         Requirement::AccessKeyStored => moves_backups && has_bucket,
         Requirement::BackupKeySaved => moves_backups && new.backups.is_some(),

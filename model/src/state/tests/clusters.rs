@@ -15,7 +15,7 @@ fn control_plane(address_pool: &str) -> Declaration {
     Declaration::of(group)
 }
 
-fn declare(fields: Value, confirmed: &[Requirement]) -> Change {
+pub(super) fn declare(fields: Value, confirmed: &[Requirement]) -> Change {
     let mut properties = json!({
         "Swarm": {},
         "Provider": {"Plugin": "hetzner", "Location": "nbg1"},
@@ -33,7 +33,7 @@ fn declare(fields: Value, confirmed: &[Requirement]) -> Change {
     }
 }
 
-fn with_cluster(level: u32) -> Machine {
+pub(super) fn with_cluster(level: u32) -> Machine {
     let mut machine = Machine::new();
     machine.state.level = level;
     assert_eq!(refusal(&mut machine, declare(json!({}), &[])), "");
@@ -41,7 +41,7 @@ fn with_cluster(level: u32) -> Machine {
 }
 
 /// Empty if the change is stored.
-fn refusal(machine: &mut Machine, change: Change) -> String {
+pub(super) fn refusal(machine: &mut Machine, change: Change) -> String {
     match machine.apply(change) {
         Answer::Refused(refusal) => refusal.to_string(),
         _ => String::new(),

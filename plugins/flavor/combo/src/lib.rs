@@ -374,6 +374,13 @@ impl Flavors for Combo {
         Ok(whole)
     }
 
+    async fn authorize(&self, properties: &Opaque, grants: &spi::Grants) -> Result<(), Error> {
+        for child in self.children(properties)? {
+            child.flavor.authorize(&child.properties, grants).await.map_err(of_child(&child.name))?;
+        }
+        Ok(())
+    }
+
     async fn credentials(
         &self,
         properties: &Opaque,

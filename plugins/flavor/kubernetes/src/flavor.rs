@@ -10,7 +10,9 @@ use k8s_openapi::jiff::Timestamp;
 use spi::steps::Step;
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
-use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
+use spi::{
+    Class, Context, CredentialsRequest, Error, Flavors, Grants, Index, InstanceSpec, Review, Scope, Verdict,
+};
 use types::{Allocation, Description, Health, Opaque, Problem};
 
 use crate::api::ADMINS;
@@ -22,12 +24,13 @@ use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
 use crate::volumes::{Storage, node_names};
-use crate::{encryption, kubeconfig, recovery, topology, update};
+use crate::{encryption, grants, kubeconfig, recovery, topology, update};
 
 /// The managers wait 15 s for a call. A reply after that would lose its explanation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(13);
-/// A certificate cannot be revoked, so an admin's must be short-lived.
-const KUBECONFIG_SECONDS: RangeInclusive<u64> = 60..=DAY.as_secs();
+/// A certificate without a login cannot be revoked, so it must be short-lived.
+const ADMIN_LIFETIMES: RangeInclusive<Duration> = Duration::from_mins(1)..=DAY;
+const MAX_LOGIN_LIFETIME: Duration = DAY.saturating_mul(90);
 /// kubeadm's certificates are valid for a year, and a new cluster's authority must outlast them.
 const MIN_AUTHORITY_LIFETIME: Duration = DAY.saturating_mul(365);
 
@@ -168,26 +171,55 @@ impl Cluster<'_> {
     }
 
     async fn kubeconfig(&self, request: &CredentialsRequest) -> Result<String, Error> {
-        if !KUBECONFIG_SECONDS.contains(&request.lifetime_seconds) {
-            return Err(Error::invalid("a kubeconfig must be valid for 1m to 24h; change --expires"));
+        let lifetime = Duration::from_secs(request.lifetime_seconds);
+        let (user, group) = match request.login.as_str() {
+            "" if !ADMIN_LIFETIMES.contains(&lifetime) => {
+                return Err(Error::invalid("a kubeconfig must be valid for 1m to 24h; change --expires"));
+            }
+            "" => (format!("infrakit:{}", request.user), ADMINS.to_owned()),
+            _ if lifetime > MAX_LOGIN_LIFETIME => {
+                return Err(Error::invalid(
+                    "a kubeconfig can be valid for at most 90 days; change --expires",
+                ));
+            }
+            // With the login in the name, a binding that someone has made for the person cannot outlive the login.
+            login => (format!("infrakit:{}:{login}", request.user), grants::group_of(login)),
+        };
+        let servers = self.servers_for(&request.hosts).await?;
+        let authority = self.key(KeyKind::Cluster)?;
+        let credential = authority.issue(&user, &group, lifetime).map_err(Error::internal)?;
+        let mut config = kubeconfig::render(&servers, &authority, &credential);
+        if !request.hosts.is_empty() {
+            // Every API server's certificate has this name, but not its public address.
+            for entry in config["clusters"].as_array_mut().into_iter().flatten() {
+                entry["cluster"]["tls-server-name"] = "kubernetes".into();
+            }
         }
+        Ok(format!("{config:#}\n"))
+    }
+
+    /// The names and addresses for a kubeconfig, the current one first.
+    async fn servers_for(&self, hosts: &[String]) -> Result<Vec<(String, String)>, Error> {
         let network = &self.record.as_ref().ok_or_else(|| not_yet("the cluster has no machine yet"))?.network;
         let name = &self.properties.cluster;
-        let ready = self.api().await.ok().map(|it| it.address).or(self.addresses().first().copied());
-        let direct = |address| SocketAddr::new(address, network.port).to_string();
-        let current = network.endpoint.clone().or(ready.map(direct)).ok_or_else(|| {
-            not_yet(
-                "the cluster has no control plane address for the kubeconfig; check its \
-                 kubernetes/manager group",
-            )
+        let with_port = |host: &str| match host.parse() {
+            Ok(address) => SocketAddr::new(address, network.port).to_string(),
+            Err(_) => format!("{host}:{}", network.port),
+        };
+        let own = Vec::from_iter(self.addresses().iter().map(ToString::to_string));
+        let current = match hosts.first() {
+            Some(host) => Some(with_port(host)),
+            None => {
+                let ready = self.api().await.ok().map(|it| it.address.to_string()).or(own.first().cloned());
+                network.endpoint.clone().or(ready.as_deref().map(with_port))
+            }
+        };
+        let current = current.ok_or_else(|| {
+            not_yet("the cluster has no control plane address for the kubeconfig; check its kubernetes/manager group")
         })?;
-        let each = self.addresses().iter().map(|it| (format!("{name}@{it}"), direct(*it)));
-        let servers: Vec<_> = std::iter::once((name.clone(), current)).chain(each).collect();
-        let authority = self.key(KeyKind::Cluster)?;
-        let (user, lifetime) =
-            (format!("infrakit:{}", request.user), Duration::from_secs(request.lifetime_seconds));
-        let admin = authority.issue(&user, ADMINS, lifetime).map_err(Error::internal)?;
-        Ok(format!("{:#}\n", kubeconfig::render(&servers, &authority, &admin)))
+        let all = if hosts.is_empty() { &own[..] } else { hosts };
+        let each = all.iter().map(|it| (format!("{name}@{it}"), with_port(it)));
+        Ok(std::iter::once((name.clone(), current)).chain(each).collect())
     }
 }
 
@@ -344,5 +376,14 @@ impl Flavors for Flavor {
             return Ok(None);
         }
         self.cluster(properties)?.kubeconfig(request).await.map(Some)
+    }
+
+    async fn authorize(&self, properties: &Opaque, grants: &Grants) -> Result<(), Error> {
+        let cluster = self.cluster(properties)?;
+        if !cluster.is_established() {
+            return Err(not_yet("waiting for `kubeadm init` to complete"));
+        }
+        let write = async { grants::authorize(&cluster.api().await?, grants).await };
+        step("cannot update the users' access".to_owned(), write).await
     }
 }

@@ -22,6 +22,7 @@ mod encryption;
 mod etcd;
 mod flavor;
 mod gpus;
+mod grants;
 mod hardened_settings;
 mod hardening;
 mod health;

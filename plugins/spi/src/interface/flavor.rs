@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use types::{Allocation, Description, GroupId, Health, Opaque};
 
 use super::instance::InstanceSpec;
-use crate::context::{Context, CredentialsRequest, Review, Scope};
+use crate::context::{Context, CredentialsRequest, Grants, Review, Scope};
 use crate::error::{Class, Error};
 use crate::object::{Interface, Method};
 use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, STEPS, UPDATE, VOLUMES, WORKLOADS};
@@ -39,6 +39,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Scopes", SCOPES),
         Method::extension("Review", SCOPES),
         Method::extension("Credentials", SCOPES),
+        Method::extension("Authorize", SCOPES),
         Method::extension("Workloads", WORKLOADS),
         Method::extension("Volumes", VOLUMES),
         Method::extension("Steps", STEPS),
@@ -253,7 +254,7 @@ pub trait Flavors: Send + Sync + 'static {
         Ok(Review::default())
     }
 
-    /// Issues credentials to an admin, as the text of a file. `None` if the flavor does not have the requested format.
+    /// Issues credentials to a user, as the text of a file. `None` if the flavor does not have the requested format.
     async fn credentials(
         &self,
         properties: &Opaque,
@@ -261,6 +262,12 @@ pub trait Flavors: Send + Sync + 'static {
     ) -> Result<Option<String>, Error> {
         let _ = (properties, request);
         Ok(None)
+    }
+
+    /// Gives exactly these logins access. The leader calls it for a cluster's control plane, after each change and periodically.
+    async fn authorize(&self, properties: &Opaque, grants: &Grants) -> Result<(), Error> {
+        let _ = (properties, grants);
+        Ok(())
     }
 }
 

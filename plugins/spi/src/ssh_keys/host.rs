@@ -27,6 +27,12 @@ impl Fingerprint {
         BASE64_NOPAD.decode(text.strip_prefix("SHA256:")?.as_bytes()).ok()?.try_into().ok().map(Self)
     }
 
+    /// That of a public key.
+    pub fn of(key: &impl fmt::Display) -> Option<Self> {
+        let public = ssh_key::PublicKey::from_openssh(&key.to_string()).ok()?.to_bytes().ok()?;
+        Some(Self(Sha256::digest(public).into()))
+    }
+
     /// That of a private key in OpenSSH's format.
     pub fn of_private_key(text: &str) -> Option<Self> {
         let public = PrivateKey::from_openssh(text).ok()?.public_key().to_bytes().ok()?;

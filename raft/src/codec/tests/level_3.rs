@@ -112,6 +112,7 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
                 lifetime: Some(Millis(9)),
                 only_resizes: true,
                 session: Some(Default::default()),
+                owner: None,
             },
             ..new_token("aa", Role::Viewer)
         }),

@@ -1,9 +1,11 @@
 //! What feature level 5 can write.
 
 use model::LogIndex;
+use model::access::{LoginRules, Owner};
 use model::objects::ObjectSpec;
+use model::objects::Relations;
 use model::objects::change::{ObjectDeclaration, PruneRequest};
-use model::objects::cluster::Requirement;
+use model::objects::cluster::{OidcIdentity, Person, Requirement};
 use model::volumes::{GroupVolumes, Holding, UNREPORTED, VolumeRef, VolumeReport};
 
 use super::*;
@@ -81,6 +83,7 @@ pub(super) fn changes() -> Vec<Change> {
     ]
     .into_iter()
     .chain(disruptions())
+    .chain(people())
     .collect()
 }
 
@@ -119,6 +122,55 @@ fn the_disruptions_set_the_new_marks() {
     let mark = |id| state.group(&"db".into()).expect("the group exists").care.mark(&of_compute(id));
     assert_eq!(mark("db-0").disruptive_update().map(|it| it.from), Some(Revision(1)));
     assert!(mark("db-1").restart_ordered.is_some());
+}
+
+/// They leave a user's invitation, and a login from OIDC.
+fn people() -> Vec<Change> {
+    let document = r#"{"properties":{"Kubernetes":{"Version":"1.34"},"Access":{"SSHKey":"k",
+        "Users":{"ann":{"Role":"operator","Namespaces":["shop"],"Expires":"2100-01-01"}},
+        "OIDC":{"Issuer":"https://a","ClientID":"c","Groups":{"g":"admin"}}}}}"#;
+    let relations =
+        Relations { uses: [ObjectKey::group(&"pool".into()).into()].into(), ..Default::default() };
+    let key = model::objects::key("cluster/prod").expect("a key");
+    let cluster = ObjectSpec { key, document: Opaque::from_json(document), relations };
+    let token = |id, role, owner| {
+        let login_rules = LoginRules { owner: Some(owner), ..Default::default() };
+        Change::CreateToken(NewToken { login_rules, ..new_token(id, role) })
+    };
+    let identity = OidcIdentity {
+        name: "oidc:bob".into(),
+        issuer: "https://a".into(),
+        client_id: "c".into(),
+        subject: "1".into(),
+        groups: vec!["g".into()],
+    };
+    vec![
+        Change::DeclareObjects {
+            objects: vec![cluster.into()],
+            groups: vec![Declaration::of(spec("pool", "v1", Allocation::Size(1)))],
+            origin: Default::default(),
+            prune: None,
+            renames: Default::default(),
+        },
+        token(
+            "aa",
+            Role::Viewer,
+            Owner { inviter: Some("oidc:bob".into()), ..Owner::of_login(Person::User("ann".into())) },
+        ),
+        token(
+            "bb",
+            Role::Admin,
+            Owner { until: Some(Timestamp(u64::MAX)), ..Owner::of_login(Person::Oidc(identity)) },
+        ),
+        Change::Disclose { what: "the backup key".into() },
+    ]
+}
+
+#[test]
+fn the_tokens_get_their_owners_rights() {
+    let state = replay(State::default(), &entries(changes()));
+    let rights = state.tokens.values().filter_map(|it| Some(it.personal_rights()?.to_string()));
+    assert_eq!(Vec::from_iter(rights), ["operator in shop", "admin"]);
 }
 
 fn confirmed_change() -> Change {

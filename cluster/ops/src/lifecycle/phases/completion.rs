@@ -57,7 +57,8 @@ async fn log_in(run: &mut Run) -> PhaseResult {
 }
 
 async fn save_backup_key(run: &mut Run) -> PhaseResult {
-    credentials::save_key(&provided(run.session.as_ref()).client, &run.file.name).await?;
+    let sentence = credentials::save_key(&provided(run.session.as_ref()).client, &run.file.name).await?;
+    run.commands = format!("\n{sentence}");
     Ok(())
 }
 
@@ -66,7 +67,8 @@ async fn await_machines(run: &mut Run) -> PhaseResult {
 }
 
 async fn save_access(run: &mut Run) -> PhaseResult {
-    run.commands = provided(run.session.as_ref()).save_all(&run.file, &mut run.record).await?;
+    let commands = provided(run.session.as_ref()).save_all(&run.file, &mut run.record).await?;
+    run.commands.insert_str(0, &commands);
     Ok(())
 }
 

@@ -7,15 +7,15 @@ use serde_json::value::to_raw_value;
 use types::{Allocation, Description, Opaque};
 
 use super::messages::{
-    AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials,
-    Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, Steps, Texts, ValidateFlavor, Volumes,
-    health_of,
+    AboutInstance, AboutMembers, AboutVolumes, Authorize, CanUpdate, Credentials, GroupIndex, Healthy,
+    IssueCredentials, Prepare, Prepared, QueriedMember, Reviewed, Scopes, Sources, Steps, Texts,
+    ValidateFlavor, Volumes, health_of,
 };
 use super::{Flavors, Index, Source, Verdict, no_maintenance};
 use crate::bounds;
 use crate::call::Call;
 use crate::client::{Client, Remote};
-use crate::context::{AddOnStatus, Context, CredentialsRequest, Review, Scope, SecretValues};
+use crate::context::{AddOnStatus, Context, CredentialsRequest, Grants, Review, Scope, SecretValues};
 use crate::error::{Class, Error};
 use crate::finding::Finding;
 use crate::interface::instance::{InstanceSpec, Spec};
@@ -264,6 +264,19 @@ impl Flavors for Remote {
             context: self.context().await?,
         };
         Ok(self.ask::<_, Credentials>("Flavor.Credentials", &params).await?.text)
+    }
+
+    async fn authorize(&self, properties: &Opaque, grants: &Grants) -> Result<(), Error> {
+        if !self.serves(SCOPES).await? {
+            return Ok(());
+        }
+        let params = Authorize {
+            r#type: self.subtype.clone(),
+            properties: any(properties),
+            grants: grants.clone(),
+            context: self.context().await?,
+        };
+        self.ask::<_, Typed>("Flavor.Authorize", &params).await.map(drop)
     }
 }
 

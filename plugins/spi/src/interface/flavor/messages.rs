@@ -5,7 +5,7 @@ use types::Health;
 
 use super::Source;
 use crate::allocation::AllocationMethod;
-use crate::context::{CredentialsRequest, Review, Scope, SecretValues};
+use crate::context::{CredentialsRequest, Grants, Review, Scope, SecretValues};
 use crate::interface::instance::{Described, Spec};
 use crate::json::Any;
 use crate::steps::Step;
@@ -159,6 +159,16 @@ pub(super) struct IssueCredentials {
     pub(super) r#type: String,
     pub(super) properties: Any,
     pub(super) request: CredentialsRequest,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) context: Any,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Authorize {
+    pub(super) r#type: String,
+    pub(super) properties: Any,
+    pub(super) grants: Grants,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) context: Any,
 }

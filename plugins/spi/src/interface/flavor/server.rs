@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use serde::Deserialize;
 
 use super::messages::{
-    AboutInstance, AboutMembers, AboutVolumes, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare,
-    Prepared, Reviewed, Scopes, Sources, Steps, Texts, ValidateFlavor, Volumes, number_of,
+    AboutInstance, AboutMembers, AboutVolumes, Authorize, CanUpdate, Credentials, Healthy, IssueCredentials,
+    Prepare, Prepared, Reviewed, Scopes, Sources, Steps, Texts, ValidateFlavor, Volumes, number_of,
 };
 use super::{Flavors, Index};
 use crate::call::Call;
@@ -139,6 +139,11 @@ impl Object for Served {
                 let it: IssueCredentials = request.params()?;
                 let text = flavor.credentials(&opaque(it.properties), &it.request).await?;
                 rpc::done(&Credentials { r#type: it.r#type, text })
+            }
+            "Authorize" => {
+                let it: Authorize = request.params()?;
+                flavor.authorize(&opaque(it.properties), &it.grants).await?;
+                rpc::done(&Typed { r#type: it.r#type, ok: true })
             }
             _ => Err(request.no_method()),
         }
