@@ -325,7 +325,7 @@ pub(crate) enum Verb {
     /// Values are stored encrypted, passed to the plugin whose properties reference them, and never printed.
     #[command(subcommand, visible_alias = "secrets")]
     Secret(secret::SecretVerb),
-    /// Print a kubeconfig for a Kubernetes cluster, which works without infrakit
+    /// Print a kubeconfig for a Kubernetes cluster
     ///
     /// For a `cluster`, the kubeconfig has your own rights, and stops working when your login is revoked. For other groups, and
     /// through a manager's local socket, it needs the admin role, has a certificate in the Kubernetes group

@@ -95,7 +95,7 @@ def test_an_operator_from_the_file_cannot_raise_itself(team):
         ({"Access": access | {"SSHKey": OTHER_KEY}}, "Access.SSHKey"),
         ({"Node": {"Files": {"/etc/cron.d/a": {"Content": "a"}}}}, "Node"),
         ({"ControlPlane": {"Size": 3, "Flavor": script}}, "ControlPlane"),
-        ({"Workers": {"new": {"Size": 1, "Image": "own"}}}, "Workers"),
+        ({"Workers": {"new": {"Size": 1, "Flavor": script}}}, "Workers"),
     ]:
         assert f"only an admin may change {named}" in ann.refusal("apply", team.write(fields), ALLOW, "--yes")
     rendered = team.managers.run("cluster", "render", team.write({}))

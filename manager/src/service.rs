@@ -38,7 +38,7 @@ mod terraform;
 mod variable;
 mod volumes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,11 +128,18 @@ pub(crate) struct ServiceParts {
     image_warnings: watch::Sender<BTreeMap<GroupId, String>>,
     overviews: Arc<overview::Shared>,
     session_rate: Arc<session_rate::SessionRate>,
-    granted: watch::Sender<grants::Granted>,
+    granted: watch::Sender<Granted>,
     issuer_keys: IssuerKeys,
     /// Permits for `why` and `doctor`. Inventories have their own, because they wait while a plugin is down.
     diagnosing: Arc<Semaphore>,
     discovering: Arc<Semaphore>,
+}
+
+/// What this leader's latest call of `Flavor.Authorize` has achieved.
+#[derive(Default)]
+struct Granted {
+    logins: BTreeSet<String>,
+    failure: Option<String>,
 }
 
 type Answered<T> = Result<Response<T>, Status>;

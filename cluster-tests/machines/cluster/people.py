@@ -158,7 +158,8 @@ def people(cluster):
         cluster.infrakit("cluster", "invite", "shop-operator", "--kubeconfig", "issued")
         shutil.move(LAPTOP.home / "issued", OTHER_LAPTOP.home / "issued")
         OTHER_LAPTOP.run("kubectl", "--kubeconfig", "issued", "-n", "shop", "create", "configmap", f"c{time.time_ns()}")
-        check(":shop-operator:" in on(cluster.servers(CONTROL_PLANE)[0], "cat /var/log/kubernetes-audit/audit.log | grep -m 1 shop-operator"), "the audit log lacks the name")
+        logs = [on(it, "grep -m 1 user:shop-operator: /var/log/kubernetes-audit/audit.log", codes=ANY) for it in cluster.servers(CONTROL_PLANE)]
+        check(any(logs), "the audit log lacks the name")
     check_without_managers(cluster, team["admin"])
     results.append("refused after: " + seconds_until_refused(cluster, team["admin"], with_users(cluster, original, {}), False))
     check(not cluster.is_kubernetes or not team["viewer"].may("kubectl", "--kubeconfig", "issued", "get", "nodes"), "the issued kubeconfig works")
@@ -186,7 +187,7 @@ def pipeline(cluster):
     before, runner = cluster.identities(CONTROL_PLANE), Person("runner")
     hosts = ",".join(f"{it['public']}:7701" for it in cluster.servers(CONTROL_PLANE))
     token = cluster.infrakit("token", "create", "--role", "operator", "--name", "ci", "-o", "name").split()[-1]
-    cluster.write(changed(spec, "ControlPlane", Type="cx23" if spec["ControlPlane"]["Type"] != "cx23" else "cx33"))
+    cluster.write(changed(spec, "ControlPlane", Type=spec["ControlPlane"]["Type"][::-1]))
     variables = ("env", f"INFRAKIT_HOST={hosts}", f"INFRAKIT_TOKEN={token}")
     began = time.monotonic()
     OTHER_LAPTOP.show(*runner.prefix, *variables, "infrakit", "apply", cluster.file, "--wait", "--timeout=20m")

@@ -98,6 +98,8 @@ class Cluster(RunningCluster):
         options = [f"--provider={self.provider}", f"--flavor={self.flavor}", f"--ssh-key={KEY}.pub"]
         LAPTOP.run("infrakit", "cluster", "init", self.file, *options, *(f"--from={it}" for it in self.sources))
         lines, spec = path.read_text().count("\n"), self.read()
+        # On a Sunday morning, the window would disturb every trial.
+        del spec["Maintenance"]
         spec["ControlPlane"] |= {"Size": self.managers} | ({"LoadBalancer": True} if self.has_load_balancer else {})
         spec["Workers"] = {POOL: spec["Workers"][POOL] | {"Size": self.workers}} if self.workers else {}
         if self.is_kubernetes:

@@ -1,7 +1,7 @@
 //! The SSH keys in `Access.Users`. They are in no template, so no rollout can delay or undo their removal.
 
-use model::Timestamp;
 use model::objects::cluster::Cluster;
+use model::{Millis, Timestamp};
 use spi::ssh_keys::{AuthorizedKey, is_key_text};
 
 use crate::error::Error;
@@ -10,12 +10,15 @@ use crate::resolved::SSH_KEY;
 /// All keys are part of the user data, of which EC2 takes 16 KiB.
 pub const MAX_KEY_BYTES: usize = 8 << 10;
 
+/// The agents remove an expired key on time. Without managers, sshd refuses it by itself, but reads that time in the machine's zone.
+const MAX_ZONE_OFFSET: Millis = Millis::seconds(14 * 3600);
+
 /// The lines of `authorized_keys` of the users whose access has not expired.
 pub fn lines(cluster: &Cluster, now: Timestamp) -> Vec<String> {
     let mut lines = Vec::new();
     for (name, user) in cluster.access.people.users.iter().filter(|(_, it)| !it.has_expired(now)) {
-        // sshd reads this in the machine's time zone. Only OpenSSH 9.1 and later accept a `Z`, and the agent is exact anyway.
-        let end = user.expires.and_then(|it| jiff::Timestamp::from_millisecond(it.0.try_into().ok()?).ok());
+        let end = user.expires.map(|it| it + MAX_ZONE_OFFSET);
+        let end = end.and_then(|it| jiff::Timestamp::from_millisecond(it.0.try_into().ok()?).ok());
         let expiry = end.map(|it| it.strftime("%Y%m%d%H%M%S").to_string());
         let keys = user.ssh_keys.iter().filter_map(|it| AuthorizedKey::parse_all(it).ok()).flatten();
         lines.extend(keys.map(|key| key.of_user(name, expiry.as_deref()).to_string()));

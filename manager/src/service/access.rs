@@ -15,7 +15,7 @@ use tonic::{Request, Response};
 
 use super::answers::{is_done, refused};
 use super::{Answered, Service, principal, token_of};
-use crate::auth::{audit_name, role_name};
+use crate::auth::{audit_name, credential, role_name};
 use crate::pki::ca;
 
 #[tonic::async_trait]
@@ -258,6 +258,9 @@ fn owned_token(
     let has_role = |user: &User| token.role == Role::from(&user.rights) && !rules.only_resizes;
     match rules.name.as_ref().and_then(|name| people.users.get_key_value(name)) {
         Some((name, user)) if token.once && has_role(user) => {
+            // Otherwise an admin could come back as someone else after their own expiry.
+            let left = creator.and_then(|it| it.until).map(|end| end.since(credential::now()));
+            token.lasts = token.lasts.into_iter().chain(left).min();
             let inviter = creator.map(|it| it.person.name().to_owned());
             rules.owner = Some(Owner { inviter, ..Owner::of_login(Person::User(name.clone())) });
         }

@@ -7,7 +7,7 @@ use model::objects::cluster::{Rights, UserRole};
 use model::{State, Timestamp};
 use spi::{Grant, Grants, Permission};
 
-use super::Service;
+use super::{Granted, Service};
 use crate::auth::credential;
 
 /// This repairs a binding that someone has changed, and a namespace that was created again.
@@ -15,13 +15,6 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Clients wait five seconds for credentials.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// What this leader's latest call of the flavor has achieved.
-#[derive(Default)]
-pub(super) struct Granted {
-    logins: BTreeSet<String>,
-    pub(super) failure: Option<String>,
-}
 
 fn grant_of(rights: Rights) -> Grant {
     let in_namespace = |role| if role == UserRole::Viewer { Permission::View } else { Permission::Edit };

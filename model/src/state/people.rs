@@ -6,7 +6,7 @@ use crate::access::{LoginRules, Owner, Role, Token, TokenId};
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::event::Kind;
 use crate::limits::MAX_OIDC_LOGINS;
-use crate::objects::cluster::{Cluster, People, Person};
+use crate::objects::cluster::{Cluster, People, Person, User};
 use crate::time::Timestamp;
 
 /// The token's owner as the file has them now. `None` if the token has to end.
@@ -16,8 +16,11 @@ fn current_owner(token: &Token, owner: &Owner, people: &People, now: Timestamp) 
         Person::User(name) => people.users.get(name)?.expires,
         Person::Oidc(_) => owner.until,
     };
-    let is_allowed = match owner.rights {
-        Some(_) => token.role == Role::from(&rights),
+    let is_allowed = match &owner.rights {
+        // Only the end of a login closes its open connections, which may use a right that is now gone.
+        Some(earlier) => {
+            rights.includes(earlier) && token.role == Role::from(&rights) && !token.login_rules.only_resizes
+        }
         None => rights.is_admin() || token.role == Role::Viewer && token.login_rules.session.is_some(),
     };
     let current = Owner { rights: owner.rights.as_ref().map(|_| rights), until, ..owner.clone() };
@@ -59,35 +62,33 @@ impl State {
         for sentence in differences(old, &new) {
             context.emit(None, Kind::AccessChanged, sentence);
         }
-        let mut former_admins = Vec::new();
+        // The people who have lost a right or some time, and whose invitations therefore end.
+        let mut reduced = Vec::new();
         for (id, token) in self.tokens.clone() {
-            let Some(owner) = &token.login_rules.owner else {
-                // Such a token is from before the user was listed.
-                let is_removed =
-                    |name: &String| old.users.contains_key(name) && !new.users.contains_key(name);
-                if token.login_rules.name.as_ref().is_some_and(is_removed) {
-                    self.revoke_token(context, &id);
-                }
-                continue;
-            };
+            // A token that has a user's name from before that user was listed becomes theirs.
+            let name = token.login_rules.name.clone().filter(|it| new.users.contains_key(it));
+            let adopted = name.map(|it| Owner::of_login(Person::User(it)));
+            let Some(owner) = token.login_rules.owner.as_ref().or(adopted.as_ref()) else { continue };
             match current_owner(&token, owner, &new, self.time) {
-                Some(current) if current == *owner => {}
+                Some(current) if token.login_rules.owner.as_ref() == Some(&current) => {}
                 Some(current) => {
                     let login_rules = LoginRules { owner: Some(current), ..token.login_rules };
                     self.tokens.insert(id, Token { login_rules, ..token });
                 }
                 None => {
-                    former_admins.extend((token.role == Role::Admin).then(|| owner.person.name().to_owned()));
+                    reduced.extend((token.role == Role::Admin).then(|| owner.person.name().to_owned()));
                     self.revoke_token(context, &id);
                 }
             }
         }
-        let is_admin =
-            |people: &People, name: &str| people.users.get(name).is_some_and(|it| it.rights.is_admin());
-        former_admins.extend(old.users.keys().filter(|it| is_admin(old, it) && !is_admin(&new, it)).cloned());
+        let has_lost = |(name, user): &(&String, &User)| {
+            let keyless = User { ssh_keys: Vec::new(), ..User::clone(user) };
+            !new.users.get(*name).is_some_and(|it| it.includes(&keyless))
+        };
+        reduced.extend(old.users.iter().filter(has_lost).map(|(name, _)| name.clone()));
         for (id, token) in self.tokens.clone() {
             let inviter = token.login_rules.owner.as_ref().and_then(|it| it.inviter.as_ref());
-            if token.used.is_none() && inviter.is_some_and(|it| former_admins.contains(it)) {
+            if token.used.is_none() && inviter.is_some_and(|it| reduced.contains(it)) {
                 self.revoke_token(context, &id);
             }
         }

@@ -114,8 +114,11 @@ impl Rights {
     }
 
     /// Whether the person may do everything that `other` allows.
-    fn includes(&self, other: &Self) -> bool {
-        let has = |(name, role): (&String, &UserRole)| self.namespaces.get(name) >= Some(role);
+    pub fn includes(&self, other: &Self) -> bool {
+        let everywhere = self.role.map(|_| UserRole::Viewer);
+        let has = |(name, role): (&String, &UserRole)| {
+            self.namespaces.get(name).copied().max(everywhere) >= Some(*role)
+        };
         self.is_admin() || self.role >= other.role && other.namespaces.iter().all(has)
     }
 
@@ -216,7 +219,8 @@ impl User {
         self.expires.is_some_and(|end| now >= end)
     }
 
-    fn includes(&self, other: &Self) -> bool {
+    /// Whether `other` has no further right, key or time.
+    pub fn includes(&self, other: &Self) -> bool {
         self.rights.includes(&other.rights)
             && other.ssh_keys.iter().all(|key| self.ssh_keys.contains(key))
             && self.expires.is_none_or(|end| other.has_expired(end))

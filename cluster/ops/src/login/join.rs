@@ -38,7 +38,10 @@ pub async fn run(
         (result, ..) => result?,
     };
     let client = context.client()?;
-    let (file, _) = stored(&client, name).await?;
+    let (mut file, _) = stored(&client, name).await?;
+    // These paths are another person's, and may lead to an unrelated key here. `Resolved` has the keys themselves.
+    file.cluster.access.ssh_keys.clear();
+    file.cluster.provider.files.clear();
     if !record.id.is_empty() && record.id != client.status().await?.cluster {
         session::forget(name, &mut record)?;
     }

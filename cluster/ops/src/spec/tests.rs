@@ -268,7 +268,7 @@ async fn the_machines_get_every_key_once_however_it_is_written() {
     for (keys, expected) in [
         (serde_json::json!([one, first[..60]]), "Access.SSHKey[1] has a key that is cut off"),
         (serde_json::json!(write("id", b"-----BEGIN OPENSSH PRIVATE KEY-----\nb3Bl")), "id is a private key"),
-        (serde_json::json!([]), "the list has no key"),
+        (serde_json::json!([]), "no admin would have an SSH key"),
         (serde_json::json!(many), "user data has room for"),
     ] {
         let error = with_keys(keys).await.unwrap_err();

@@ -210,8 +210,13 @@ impl ClusterUpdate {
         let file = &self.file;
         let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.authorized_keys(), Ok)?;
         file.check_private_key(&key)?;
-        if file.blueprint.features().hosts && !key.is_empty() {
-            self.check_hosts_accept(&key, client).await?;
+        if file.blueprint.features().hosts {
+            if !key.is_empty() {
+                self.check_hosts_accept(&key, client).await?;
+            }
+            console::warn(
+                "a key that you have put on the hosts yourself works until you remove it from their authorized_keys",
+            );
         }
         let mut record = Record::load(&file.name)?;
         let identities = file.identities();
@@ -247,7 +252,6 @@ impl ClusterUpdate {
                 .remedy("add the key to each host's authorized_keys, as with `ssh-copy-id`; nothing was changed"));
         }
         errors.iter().for_each(|it| console::warn(&format!("cannot check the new key on {it}")));
-        console::warn("the old key still works on the hosts until you remove it from their authorized_keys");
         Ok(())
     }
 

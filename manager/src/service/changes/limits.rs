@@ -142,7 +142,16 @@ impl Service {
         masks::restore(state, &mut set)?;
         LiteralSecrets::of(state).refer_in(&mut set)?;
         spelling::conform(state, &mut set, self.about.plugin_schemas)?;
-        match first_difference(&split(&stored.spec).0, &split(&set.objects[0].spec).0) {
+        let new = &set.objects[0].spec;
+        let mut old = split(&stored.spec).0;
+        // A removed pool takes all its fields along.
+        let pools = new.read(Cluster::read).workers;
+        for pool in stored.spec.read(Cluster::read).workers {
+            if pools.iter().all(|it| it.name != pool.name) {
+                remove(&mut old, &["Workers", &pool.name], &mut Vec::new());
+            }
+        }
+        match first_difference(&old, &split(new).0) {
             Some(path) => {
                 Err(needs_admin(format!("change {}", model::problem::excerpt(path.trim_start_matches('.')))))
             }

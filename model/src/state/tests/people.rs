@@ -98,6 +98,19 @@ fn a_login_follows_its_users_role_and_expiry_until_it_has_expired() {
 }
 
 #[test]
+fn a_named_token_becomes_its_users_and_ends_when_they_lose_a_right() {
+    let named =
+        |id: &str, role| create(id, role, LoginRules { name: Some("ann".into()), ..LoginRules::default() });
+    let mut machine = with_cluster(5);
+    machine.apply(named("admin", Role::Admin));
+    machine.apply(named("viewer", Role::Viewer));
+    set_access(&mut machine, json!({"Users": {"ann": "operator"}}));
+    assert_eq!(tokens(&machine), ["viewer"]);
+    set_access(&mut machine, json!({"Users": {"ann": "viewer"}}));
+    assert_eq!(tokens(&machine), [""; 0]);
+}
+
+#[test]
 fn oidc_logins_are_limited_and_end_with_their_group() {
     let access = |groups| json!({"OIDC": {"Issuer": "https://a", "ClientID": "c", "Groups": groups}});
     let mut machine = with_cluster(5);
