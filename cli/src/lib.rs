@@ -47,6 +47,14 @@ use report::Failure;
 /// Runs the command that the process arguments name.
 pub fn main() -> ExitCode {
     cluster_ops::console::install(&terminal::Terminal);
+    // kubectl and Docker run this before each command, and building the parser would take most of its time.
+    if let [_, noun, verb, name] = &Vec::from_iter(std::env::args_os())[..]
+        && noun == "cluster"
+        && verb == "refresh"
+        && let Some(name) = name.to_str().filter(|it| !it.starts_with('-'))
+    {
+        return execute(Format::Table, async { cluster::refresh(name).await.map(|()| 0) });
+    }
     manual::complete(command);
     let command = command();
     let arguments = original::aliases::arguments(&command);
@@ -89,7 +97,10 @@ pub fn main() -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    let format = cli.global.output;
+    execute(cli.global.output, run(cli))
+}
+
+fn execute(format: Format, command: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -97,7 +108,7 @@ pub fn main() -> ExitCode {
             return report::print(&failure, format);
         }
     };
-    let result = runtime.block_on(following::during(Box::pin(run(cli))));
+    let result = runtime.block_on(following::during(Box::pin(command)));
     cluster_ops::access::connection::close_all();
     // A task that hangs in a call must not hold the program.
     runtime.shutdown_background();

@@ -18,6 +18,7 @@ use super::named_host;
 use crate::global::Global;
 use crate::output;
 use crate::report::Failure;
+pub(crate) use login::refresh;
 use source::Source;
 
 #[derive(Subcommand)]
@@ -128,7 +129,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Drill(args) => return Box::pin(drill::run(args, global)).await,
         ClusterVerb::TakeBackup { request } => Box::pin(super::cluster_backup::take(&request)).await,
         ClusterVerb::Delete(args) => Box::pin(lifecycle::delete(args, global)).await,
-        ClusterVerb::Refresh { name } => login::refresh(&name).await,
+        ClusterVerb::Refresh { name } => refresh(&name).await,
     }
     .map(|()| 0)
 }

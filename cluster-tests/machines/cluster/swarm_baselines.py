@@ -19,6 +19,8 @@ from swarm_updates import (
 
 # A cluster's runtime is on hold.
 APT = "DEBIAN_FRONTEND=noninteractive apt-get -qq -y --ignore-hold --allow-change-held-packages"
+# In seconds. A longer pause would slow the script down.
+POLL = 0.2
 
 
 def packages(cluster):
@@ -36,12 +38,12 @@ def seconds_by_hand(cluster, repository, update):
     def maintain(server):
         node = cluster.node(server)
         cluster.docker("node", "update", "--availability=drain", node)
-        until("the tasks have stopped", lambda: not on(server, "docker ps -q"))
+        until("the tasks have stopped", lambda: not on(server, "docker ps -q"), interval=POLL)
         on(server, f"cat >{path} && apt-get -qq update", text=text)
         update(server)
-        until("the node is back", lambda: on(server, "docker info --format {{.Swarm.LocalNodeState}}").strip() == "active")
-        until("the node is active", lambda: cluster.docker("node", "update", "--availability=active", node))
-        until("the services have converged", is_converged)
+        until("the node is back", lambda: on(server, "docker info --format {{.Swarm.LocalNodeState}}").strip() == "active", interval=POLL)
+        until("the node is active", lambda: cluster.docker("node", "update", "--availability=active", node), interval=POLL)
+        until("the services have converged", is_converged, interval=POLL)
 
     with serving(cluster):
         began = time.monotonic()
@@ -54,7 +56,7 @@ def patch(server):
     before = boot_id(server)
     on(server, f"{APT} upgrade", timeout=600)
     on(server, "systemctl reboot", codes=range(256))
-    until("the machine has rebooted", lambda: boot_id(server) != before)
+    until("the machine has rebooted", lambda: boot_id(server) != before, interval=POLL)
 
 
 def upgrade(server):

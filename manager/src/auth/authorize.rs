@@ -28,8 +28,9 @@ const ASKED_AS: &str = "infrakit-asked-as";
 const ASKED_WITH: &str = "infrakit-asked-with";
 
 /// None of these runs a script of the caller's choice, or reveals a secret. The two `Apply` calls check the change themselves.
-const CLUSTER_OPERATOR_CALLS: [&str; 13] = [
+const CLUSTER_OPERATOR_CALLS: [&str; 14] = [
     "Objects/Apply",
+    "Objects/SetPaused",
     "SpecFiles/Apply",
     "Groups/Scale",
     "Groups/Pause",

@@ -54,6 +54,6 @@ pub(super) async fn trust(args: TrustArgs, global: &Global) -> Result<(), Failur
     output::done(global.output, &format!("stored the host keys in {}", directory.display()))
 }
 
-pub(super) async fn refresh(name: &str) -> Result<(), Failure> {
+pub(crate) async fn refresh(name: &str) -> Result<(), Failure> {
     endpoint::refresh(name).await?.map_or(Ok(()), |credential| output::raw(credential.to_string().as_bytes()))
 }
