@@ -88,7 +88,9 @@ impl Maintenance {
         let is_open = self.windows.open_next(context.now()).is_none();
         let is_quiet = !groups.iter().any(|it| it.state.has_disruption() || it.state.is_rolling());
         let is_working = is_open && is_quiet && self.take_next_step(&groups, &machines, context);
-        if is_working {
+        // An agent's report does not wake this controller. After a reboot or a leader change, some are still to come.
+        let awaits_agents = machines.len() < groups.iter().map(|it| it.members().count()).sum();
+        if is_working || is_open && awaits_agents {
             context.wake_in(BUSY_CHECK_INTERVAL);
         }
         let problem = self.problem(&groups, &machines, context.now());
