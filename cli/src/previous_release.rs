@@ -16,7 +16,7 @@ use crate::{Cli, Verb};
 const MANUAL: &str = include_str!("../../cluster-tests/fixtures/0.5.0/manual.tsv");
 
 /// What was removed on purpose, as the test's failure names it. Each entry needs an upgrade step in CHANGELOG.md.
-const DELIBERATE_BREAKS: &[&str] = &[];
+const DELIBERATE_BREAKS: &[&str] = &["api.md, Flavors.Credentials: | admin |"];
 
 #[tokio::test]
 async fn the_manual_of_the_previous_release_still_works() {

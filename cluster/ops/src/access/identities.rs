@@ -148,7 +148,7 @@ impl<'a> Identities<'a> {
         if self.is_usable {
             return Ok(());
         }
-        Err(Failure::new("Access: found no usable private key for an SSHKey, in a file or in your SSH agent")
+        Err(Failure::new("Access.SSHKey or Access.Users: found no usable private key, in a file or in your SSH agent")
             .cause(self.problems.join("\n"))
             .remedy(
                 "put the private key beside the public key, or run `ssh-add` if it has a passphrase; nothing was changed",

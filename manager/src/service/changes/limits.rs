@@ -112,7 +112,14 @@ impl Service {
         let revision = stored.map_or(0, |it| it.revision.0);
         let expected =
             request.if_revisions.get(&file.name).copied().or(request.if_revision).unwrap_or(revision);
-        request.if_revisions.insert(file.name.clone(), expected.min(revision));
+        if expected > revision {
+            let what = format!(
+                "{} is at revision {revision}, but revision {expected} was expected",
+                spec.key.path()
+            );
+            return Err(Error::new(Code::Conflict, what).remedy("nothing was changed"));
+        }
+        request.if_revisions.insert(file.name.clone(), expected);
         if !operates_cluster {
             let is_included = state.people().includes(&spec.read(Cluster::read).access.people);
             return if is_included {
