@@ -73,7 +73,7 @@ def test_each_role_may_do_what_the_manual_says(team):
         (("resume", "prod-general"), "operator"),
         (("apply", team.write({}), ALLOW), "operator"),
         (("secret", "set", "a", "--file", team.write({})), "admin"),
-        (("var", "set", "a=b"), "admin"),
+        (("var", "set", "a", "b"), "admin"),
         (("token", "create", "--role", "viewer"), "admin"),
         (("cluster", "invite", "viewer"), "admin"),
         (("cluster", "users"), "admin"),
