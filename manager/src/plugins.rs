@@ -378,6 +378,10 @@ impl World for Plugins {
         Some(Patches { ordered, failure: system.patch_failure, needs_reboot: system.needs_reboot })
     }
 
+    fn order_download(&self, member: &model::InstanceRef, at: model::Timestamp) {
+        self.agents.permit(member, |it| it.download = at.0);
+    }
+
     fn order_patches(&self, member: &model::InstanceRef, at: model::Timestamp) {
         self.agents.permit(member, |it| it.patch = at.0);
     }

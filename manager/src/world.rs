@@ -291,6 +291,9 @@ pub trait World: Send + Sync + 'static {
         None
     }
 
+    /// Tells the member's agent to download security updates, without installing them.
+    fn order_download(&self, _member: &InstanceRef, _at: Timestamp) {}
+
     /// Tells the member's agent to install security updates.
     fn order_patches(&self, _member: &InstanceRef, _at: Timestamp) {}
 

@@ -1,5 +1,6 @@
 //! The agent's calls to the managers.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use api::{Addresses, Client, JoinToken, proto as pb, tls};
@@ -9,6 +10,8 @@ use crate::error::Error;
 
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+static PROCESS: LazyLock<u64> = LazyLock::new(rand::random);
 
 struct Connection {
     managers: Vec<String>,
@@ -24,6 +27,7 @@ pub(super) struct Link {
     token_index: usize,
     pause: Duration,
     has_failed: bool,
+    sequence: u64,
 }
 
 impl Link {
@@ -56,7 +60,14 @@ impl Link {
         let token = tokens.get(self.token_index % tokens.len().max(1)).cloned().unwrap_or_default();
         let managers = self.guess.take().map_or_else(|| known.managers.clone(), |it| vec![it]);
         let client = self.client(&managers, &token)?;
-        let report = pb::AgentReport { subject: known.credential.subject.clone(), token, ..report };
+        self.sequence += 1;
+        let report = pb::AgentReport {
+            subject: known.credential.subject.clone(),
+            token,
+            process: *PROCESS,
+            sequence: self.sequence,
+            ..report
+        };
         Ok(client.call(async |it| it.agents().sync(report.clone()).await).await?)
     }
 

@@ -15,20 +15,34 @@ security_updates() {
     done
 }
 
-# The cluster's file sets the runtime's release, so only a revision of the same release is a patch.
+found=$deferred-found
+find_updates() {
+  apt_refresh
+  security_updates >"$found"
+}
+
+system_updates() {
+  held=$(apt-mark showhold | xargs)
+  cut -d' ' -f1 "$found" | sort -u | while read -r name; do
+    case " $runtime $held " in *" $name "*) ;; *) echo "$name" ;; esac
+  done
+}
+
+download_updates() {
+  names=$(system_updates)
+  [ -z "$names" ] || apt_change --only-upgrade --download-only $names
+}
+
+# Filters the output of `security_updates`. The cluster's file sets the runtime's release, so only a revision of that release is a patch.
 runtime_updates() {
-  security_updates | sort -k1,1 -k3,3Vr | while read -r name old new; do
+  sort -k1,1 -k3,3Vr | while read -r name old new; do
     case " $runtime " in *" $name "*) [ "${old%-*}" != "${new%-*}" ] || echo "$name=$new" ;; esac
   done | awk -F= '!seen[$1]++'
 }
 
 patch_system() {
-  apt_refresh
-  held=$(apt-mark showhold | xargs)
-  names=
-  for name in $(security_updates | cut -d' ' -f1 | sort -u); do
-    case " $runtime $held " in *" $name "*) continue ;; esac
-    names="$names $name"
+  names=$(system_updates)
+  for name in $names; do
     # Debian itself asks for a reboot only if unattended-upgrades is installed.
     case $name in linux-image-* | *-microcode | libc6 | libssl[0-9]* | systemd | dbus) needs_reboot=yes ;; esac
   done
@@ -37,7 +51,7 @@ patch_system() {
     apt_change --only-upgrade $names
   fi
   # Installing these restarts containers, so that waits for the drain before a reboot.
-  updates=$(runtime_updates)
+  updates=$(runtime_updates <"$found")
   rm -f "$deferred"
   if [ -n "$updates" ]; then
     [ "$updates" != "$(cat "$deferred-failed" 2>/dev/null)" ] || {
@@ -55,7 +69,7 @@ patch_system() {
 }
 
 patch_runtime() {
-  updates=$(runtime_updates)
+  updates=$(security_updates | runtime_updates)
   held=$(apt-mark showhold)
   status=0
   [ -z "$updates" ] || apt_change --only-upgrade --allow-change-held-packages $updates || status=$?

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::proto as pb;
 use kit::boot::APT_CHANGE;
@@ -25,6 +25,8 @@ const REBOOT_REQUIRED: &str = "/run/reboot-required";
 const RUNTIME_WORKS: &str = include_str!("runtime_works.sh");
 /// Kubernetes takes longest, with 50 s.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(75);
+/// For this long after a download, an installation does not read the package sources again.
+const MAX_DOWNLOAD_AGE: Duration = Duration::from_mins(15);
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -41,13 +43,19 @@ struct Record {
 pub(super) struct System {
     record: Stored<Record>,
     deferred: PathBuf,
+    /// The latest order to download that has ended.
+    download: u64,
+    /// When that has succeeded, unless an installation has followed.
+    downloaded_at: Option<Instant>,
 }
 
 impl System {
     /// `None` unless the agent is a service of the machine.
     pub(super) fn open(state_dir: &Path) -> Result<Option<Self>, Error> {
-        let open =
-            || Ok(Self { record: Stored::open(state_dir.join(RECORD))?, deferred: state_dir.join(DEFERRED) });
+        let open = || {
+            let record = Stored::open(state_dir.join(RECORD))?;
+            Ok(Self { record, deferred: state_dir.join(DEFERRED), download: 0, downloaded_at: None })
+        };
         is_service(state_dir).then(open).transpose()
     }
 
@@ -77,19 +85,28 @@ impl System {
         }
     }
 
-    async fn run(&mut self, function: &str, installer: &Installer<'_>) {
+    /// Calls functions of `patch.sh`. Returns why they have failed, or nothing.
+    async fn run(&self, commands: &str, installer: &Installer<'_>) -> String {
         let runtime = shell_quote(&RUNTIME_PACKAGES.join(" "));
         let deferred = shell_quote(&self.deferred.to_string_lossy());
         let script = format!(
-            "runtime={runtime} deferred={deferred}\n{APT_CHANGE}{}{function}\n",
+            "runtime={runtime} deferred={deferred}\n{APT_CHANGE}{}{commands}\n",
             include_str!("patch.sh")
         );
-        self.record.patch_failure =
-            installer.run(&script).await.err().map(|it| it.to_string()).unwrap_or_default();
+        installer.run(&script).await.err().map(|it| it.to_string()).unwrap_or_default()
     }
 
     fn save(&mut self) -> Result<(), Error> {
         self.record.save().map_err(cannot_use(&self.record.path))
+    }
+
+    /// Carries out each order once, unless a later installation has ended. A failure is left to the installation, which repeats the work.
+    pub(super) async fn download(&mut self, order: u64, installer: &Installer<'_>) {
+        if order > self.download.max(self.record.patched) {
+            self.download = order;
+            let failure = self.run("find_updates; download_updates", installer).await;
+            self.downloaded_at = failure.is_empty().then(Instant::now);
+        }
     }
 
     /// Carries out each order once. 0 is no order.
@@ -98,7 +115,11 @@ impl System {
             return Ok(());
         }
         console::line("infrakit: installing security updates");
-        self.run("patch_system", installer).await;
+        let commands = match self.downloaded_at.take() {
+            Some(at) if at.elapsed() < MAX_DOWNLOAD_AGE => "patch_system",
+            _ => "find_updates; patch_system",
+        };
+        self.record.patch_failure = self.run(commands, installer).await;
         self.record.patched = order;
         self.save()
     }
@@ -109,7 +130,7 @@ impl System {
             return Ok(());
         }
         if self.deferred.exists() {
-            self.run("patch_runtime", installer).await;
+            self.record.patch_failure = self.run("patch_runtime", installer).await;
         }
         fs::write(REBOOT_PENDING, "").map_err(cannot_use(Path::new(REBOOT_PENDING)))?;
         self.record.reboot = order;

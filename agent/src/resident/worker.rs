@@ -115,6 +115,7 @@ impl<'a> Worker<'a> {
         let Some(system) = &mut self.system else { return Ok(()) };
         system.patch(assignment.patch, &installer).await?;
         system.reboot(assignment.reboot, &installer).await?;
+        system.download(assignment.download, &installer).await;
         for script in &assignment.upkeep {
             let result = installer.run_upkeep(script).await;
             result.map_err(|source| Error::CannotApply { step: "upkeep".to_owned(), source })?;

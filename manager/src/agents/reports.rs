@@ -31,6 +31,19 @@ pub(crate) struct AgentReport {
     pub(crate) backup: BackupReport,
 }
 
+/// A report's place among those of its agent.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ReportId {
+    pub(crate) process: u64,
+    pub(crate) sequence: u64,
+}
+
+struct Received {
+    at: Instant,
+    id: ReportId,
+    report: AgentReport,
+}
+
 /// The IDs of the disruptive work that an agent may do. Each counts only while the member's mark in the state has the same ID.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Permits {
@@ -39,7 +52,8 @@ pub(crate) struct Permits {
     pub(crate) reboot: Option<(u64, Instant)>,
     /// This disrupts nothing, and has no mark.
     pub(crate) patch: u64,
-    /// Nor has this.
+    /// Nor have these.
+    pub(crate) download: u64,
     pub(crate) backup: u64,
 }
 
@@ -48,7 +62,7 @@ struct Term {
     leader: Option<NodeId>,
     began: Option<Instant>,
     swept: Option<Instant>,
-    reports: BTreeMap<InstanceRef, (Instant, AgentReport)>,
+    reports: BTreeMap<InstanceRef, Received>,
     failed_updates: BTreeSet<InstanceRef>,
     /// With the time of the latest permission or report.
     permits: BTreeMap<InstanceRef, (Instant, Permits)>,
@@ -73,20 +87,25 @@ impl AgentReports {
         self.term.lock().leader
     }
 
-    pub(crate) fn insert(&self, member: &InstanceRef, report: AgentReport) {
+    /// Ignores a report that a later one has overtaken.
+    pub(crate) fn insert(&self, member: &InstanceRef, id: ReportId, report: AgentReport) {
         let mut term = self.term.lock();
+        let latest = term.reports.get(member).map(|it| it.id);
+        if latest.is_some_and(|it| it.process == id.process && it.sequence > id.sequence) {
+            return;
+        }
         if term.swept.is_none_or(|at| at.elapsed() > SILENCE_TIMEOUT) {
             term.swept = Some(Instant::now());
             let Term { reports, failed_updates, permits, .. } = &mut *term;
-            reports.retain(|_, (at, _)| at.elapsed() < SILENCE_TIMEOUT);
+            reports.retain(|_, it| it.at.elapsed() < SILENCE_TIMEOUT);
             failed_updates.retain(|member| reports.contains_key(member));
             permits.retain(|_, (at, it)| it.install != 0 || at.elapsed() < PERMIT_MEMORY);
         }
         if let Some((heard, _)) = term.permits.get_mut(member) {
             *heard = Instant::now();
         }
-        let previous = term.reports.insert(member.clone(), (Instant::now(), report.clone()));
-        if previous.is_none_or(|(_, previous)| previous != report) {
+        let received = Received { at: Instant::now(), id, report: report.clone() };
+        if term.reports.insert(member.clone(), received).is_none_or(|it| it.report != report) {
             self.changed.notify_waiters();
         }
     }
@@ -94,10 +113,7 @@ impl AgentReports {
     /// `None` if the agent has not called recently.
     pub(crate) fn get(&self, member: &InstanceRef) -> Option<AgentReport> {
         let term = self.term.lock();
-        term.reports
-            .get(member)
-            .filter(|(at, _)| at.elapsed() < SILENCE_TIMEOUT)
-            .map(|(_, report)| report.clone())
+        term.reports.get(member).filter(|it| it.at.elapsed() < SILENCE_TIMEOUT).map(|it| it.report.clone())
     }
 
     /// Whether the agent has had the time to call this leader, and has not called.
@@ -130,7 +146,7 @@ impl AgentReports {
     pub(crate) fn with_hostname(&self, name: &str) -> Vec<InstanceRef> {
         let has_name = |it: &OperatingSystem| it.hostname.eq_ignore_ascii_case(name);
         let term = self.term.lock();
-        let named = term.reports.iter().filter(|(_, (_, it))| it.system.as_ref().is_some_and(has_name));
+        let named = term.reports.iter().filter(|(_, it)| it.report.system.as_ref().is_some_and(has_name));
         named.map(|(member, _)| member.clone()).collect()
     }
 
@@ -152,6 +168,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_overtaken_report_is_ignored_but_a_restarted_agent_counts_from_the_start() {
+        let member = InstanceRef::new(&"cloud".into(), &"1".into());
+        let reports = AgentReports::default();
+        let receive = |process, sequence, applied: &str| {
+            let report = AgentReport { applied: applied.into(), ..Default::default() };
+            reports.insert(&member, ReportId { process, sequence }, report);
+            reports.get(&member).unwrap().applied
+        };
+        assert_eq!(receive(1, 9, "new"), "new");
+        assert_eq!(receive(1, 8, "old"), "new");
+        assert_eq!(receive(2, 1, "newest"), "newest");
+    }
+
+    #[test]
     fn a_long_silence_does_not_hide_that_an_installation_was_permitted() {
         let [updated, patched, other] =
             ["1", "2", "3"].map(|id| InstanceRef::new(&"cloud".into(), &id.into()));
@@ -159,7 +189,7 @@ mod tests {
         reports.permit(&updated, |it| it.install = 7);
         reports.permit(&patched, |it| it.patch = 7);
         reports.term.lock().permits.values_mut().for_each(|(heard, _)| *heard -= PERMIT_MEMORY);
-        reports.insert(&other, AgentReport::default());
+        reports.insert(&other, ReportId::default(), AgentReport::default());
         assert_eq!(reports.permits(&updated).install, 7);
         assert_eq!(reports.permits(&patched), Permits::default());
     }

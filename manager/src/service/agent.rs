@@ -16,7 +16,7 @@ use tonic::{Request, Response};
 
 use super::answers::no_group;
 use super::{Answered, Service, principal};
-use crate::agents::reports::AgentReport;
+use crate::agents::reports::{AgentReport, ReportId};
 use crate::agents::step_cache::Steps;
 use crate::agents::subject::AgentSubject;
 use crate::agents::{access, network};
@@ -38,7 +38,8 @@ impl Agents for Service {
         let state = self.replica.published().state;
         let subject = AgentSubject::verify(&state, &report.subject, &report.token);
         let (_, member) = subject.and_then(|it| it.member(&state, self.clock.now())).ok_or_else(refusal)?;
-        self.world.agents.insert(&member, self.bounded(&report));
+        let id = ReportId { process: report.process, sequence: report.sequence };
+        self.world.agents.insert(&member, id, self.bounded(&report));
         let mut role = self.role.clone();
         role.mark_unchanged();
         tokio::select! {
@@ -169,6 +170,7 @@ impl Service {
         let mut assignment = without_steps(published, member);
         assignment.attempt = attempt_of(group, member);
         assignment.patch = permits.patch;
+        assignment.download = permits.download;
         assignment.backup = permits.backup;
         let reboot = mark.restart_ordered.filter(|_| mark.asked == Some(Asked::Restart)).map(|it| it.0);
         assignment.reboot =
@@ -211,13 +213,12 @@ impl Service {
                 assignment.backup_check_interval_ms = interval.unwrap_or_default().as_millis() as u64;
             }
         }
-        let pb::AgentAssignment { tokens, managers, attempt, mode, network, access, patch, reboot, .. } =
-            &assignment;
+        let pb::AgentAssignment { tokens, managers, attempt, mode, network, access, .. } = &assignment;
         let digests = steps.as_ref().map(|it| (&it.digest, &it.components, &it.environment));
         let backups = [assignment.backup, assignment.backup_check_interval_ms];
-        let parts = serde_json::json!([
-            tokens, managers, attempt, mode, network, access, patch, reboot, backups, digests
-        ]);
+        let orders = [assignment.download, assignment.patch, assignment.reboot];
+        let parts =
+            serde_json::json!([tokens, managers, attempt, mode, network, access, orders, backups, digests]);
         assignment.version = api::token_id(parts.to_string().as_bytes()).as_str().to_owned();
         Ok((assignment, steps))
     }

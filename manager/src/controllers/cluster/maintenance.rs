@@ -124,12 +124,19 @@ impl Maintenance {
                 || self.latest_reboot(groups, now).is_some_and(|it| now.since(it.2) < REPORT_AFTER);
         }
         let mut refused = None;
-        for machine in machines {
-            let Patches { ordered, failure, needs_reboot } = &machine.patches;
+        let is_due = |machine: &Machine<'_>| {
+            let Patches { ordered, failure, .. } = &machine.patches;
             let interval = if failure.is_empty() { PATCH_INTERVAL } else { RETRY_INTERVAL };
             // A change of the cluster's file may be the cure of a failure, or may have opened the window.
-            if *ordered < context.object.committed_at || now.since(*ordered) >= interval {
+            *ordered < context.object.committed_at || now.since(*ordered) >= interval
+        };
+        for machine in machines {
+            let Patches { ordered, failure, needs_reboot } = &machine.patches;
+            if is_due(machine) {
                 context.world().order_patches(machine.member, now);
+                if let Some(next) = machines.iter().find(|it| it.member != machine.member && is_due(it)) {
+                    context.world().order_download(next.member, now);
+                }
                 self.patching = Some((machine.member.clone(), now));
                 return true;
             }

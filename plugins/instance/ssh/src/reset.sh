@@ -279,7 +279,7 @@ reset_host() {
         /var/lib/infrakit-boot/infrakit agent undo || echo "some files or sysctls keep the values that the agent has set"
         rm /var/lib/infrakit-boot/step-agent-record
     fi
-    rm -f /var/lib/infrakit-boot/step-agent-{network,access,components,packages,system,deferred,deferred-failed,log,failure-log}
+    rm -f /var/lib/infrakit-boot/step-agent-{network,access,components,packages,system,deferred,deferred-found,deferred-failed,log,failure-log}
     rm -f /var/lib/infrakit-boot/step-logins{,.lock,.seen}
     [ ! -e "$member/reset" ] || { sh -e "$member/reset"; rm "$member/reset"; }
     for part in $parts; do
