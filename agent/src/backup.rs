@@ -14,7 +14,7 @@ use cluster_backup::store::{Store, output_of, save};
 use model::objects::cluster::{BackupLocation, Backups};
 use model::secret::SecretName;
 use model::{RequestId, State};
-use raft::Backup;
+use raft::{Backup, Key};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -72,9 +72,10 @@ pub async fn serve(
     };
     let stored = store.list(&object.spec.key.name).await?;
     let history = History::of(&state);
+    let first_key = state.backup_key.as_ref().and_then(|it| it.first().expose().try_into().ok());
     let name = BackupName {
         cluster: object.spec.key.name.to_string(),
-        key_id: key.id(),
+        key_id: first_key.map_or_else(|| key.id(), |it| Key::new(it).id()),
         sequence: history.next_sequence(&state),
         history: history.id,
         at: jiff::Timestamp::from_second(jiff::Timestamp::now().as_second()).unwrap_or_default(),
@@ -101,7 +102,7 @@ pub async fn serve(
         local::limit_size(&name).await?;
     }
     let snapshot = match cluster.is_kubernetes() {
-        true => etcd_snapshot(&secret(&state, &format!("kubernetes.{}.etcd-ca", name.cluster))?).await?,
+        true => etcd_snapshot(&etcd_authority()?).await?,
         false => swarm_snapshot()?,
     };
     let saved = save(&store, spec, &name, &key, seal(&key, encoded, snapshot)).await?;
@@ -139,6 +140,12 @@ async fn record(client: &Client, last: &LastBackup, if_index: Option<u64>) -> Re
         Err(error) if error.code != Code::Conflict || if_index.is_none() => Err(error.into()),
         _ => Ok(()),
     }
+}
+
+/// During a rotation, only the machine's own files say which authority its etcd uses.
+fn etcd_authority() -> Result<String, Error> {
+    let read = |path: &str| std::fs::read_to_string(path).map_err(cannot_use(Path::new(path)));
+    Ok(read("/etc/kubernetes/pki/etcd/ca.crt")? + &read("/etc/kubernetes/pki/etcd/ca.key")?)
 }
 
 fn swarm_snapshot() -> Result<Chunks<'static>, cluster_backup::Error> {

@@ -145,6 +145,8 @@ suite_cluster_upkeep() {
 suite_cluster_people() {
     cluster_trials hetzner kubernetes 3+1 people pipeline delete
     cluster_trials ssh swarm 3+1 people delete
+    cluster_trials hetzner kubernetes 3+1 rotate restore delete
+    cluster_trials hetzner swarm 3+2 rotate old-backup delete
 }
 
 suite_drills() {

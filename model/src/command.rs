@@ -139,6 +139,10 @@ pub enum Change {
     Disclose {
         what: String,
     },
+    /// Replace the cluster's backup key with one that the author has saved. Since feature level 5.
+    RotateBackupKey {
+        key: Secret,
+    },
     /// Make this the cluster's backup key, unless it has one.
     UseBackupKey {
         key: Secret,

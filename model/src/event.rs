@@ -257,6 +257,8 @@ kinds! {
     SecretsDisclosed,
     /// An entry of a cluster's `Access.Users` was added, changed or removed, or `Access.OIDC` was changed.
     AccessChanged,
+    /// An administrator replaced the key that encrypts the cluster's backups. Earlier backups need the earlier key.
+    BackupKeyRotated,
 }
 
 impl Kind {

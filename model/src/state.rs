@@ -22,6 +22,7 @@ mod holds;
 mod import;
 mod in_place;
 mod invariants;
+mod key_rotation;
 mod last_managers;
 mod lifecycle;
 mod members;
@@ -282,6 +283,7 @@ impl State {
                 context.emit(None, crate::event::Kind::SecretsDisclosed, format!("{what} was fetched"));
                 Answer::Done
             }
+            Change::RotateBackupKey { key } => self.rotate_backup_key(context, key),
             Change::UseBackupKey { key, export } => self.use_backup_key(context, key, *export),
         }
     }

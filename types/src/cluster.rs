@@ -4,6 +4,7 @@ mod backups;
 mod capacity;
 mod host_firewall;
 mod image_source;
+mod key_stage;
 mod maintenance;
 mod mesh;
 mod node;
@@ -23,6 +24,7 @@ use crate::ids::{GroupId, PluginName};
 pub use backups::{BackupLocation, Backups};
 pub use capacity::RangeShortage;
 pub use image_source::ImageSource;
+pub use key_stage::KeyStage;
 pub use maintenance::Maintenance;
 pub use mesh::{MESH_DEVICE, MESH_PORT, MESH_SECRET, MeshHost};
 pub use people::{Issuer, OidcIdentity, People, Person, Rights, User, UserRole, is_secure_url, is_user_name};
@@ -233,6 +235,11 @@ impl Cluster {
     /// can lock somebody out, so no upgrade adds them by itself.
     pub fn is_hardened(&self) -> bool {
         self.resolved.get(Self::LAYOUT).is_some_and(|it| it == Self::HARDENED_LAYOUT)
+    }
+
+    /// Only `cluster rotate` changes it.
+    pub fn key_stage(&self) -> KeyStage {
+        KeyStage(self.resolved.get(KeyStage::KEY).and_then(|it| it.parse().ok()).unwrap_or_default())
     }
 
     /// Whether the spec has a field that InfraKit 0.5.0 cannot read.

@@ -49,7 +49,7 @@ pub(crate) enum ClusterVerb {
     /// Leaves an InfraKit context, and a kubeconfig entry or, for an admin, a Docker context. With an invitation for OIDC, the
     /// command logs you in through your browser, unless INFRAKIT_OIDC_TOKEN has an ID token. --host replaces the invitation's addresses.
     Join(people::JoinArgs),
-    /// List the people who have access to a cluster, and the logins that belong to nobody
+    /// List the people who have access to a cluster, and the logins that have no owner
     Users,
     /// Accept SSH host keys that you have verified
     ///
@@ -81,6 +81,12 @@ pub(crate) enum ClusterVerb {
     /// Restarts one manager at a time. A manager that does not come back gets its old program again, and the command
     /// stops. To upgrade Kubernetes or Docker, change the version in the file, and run `infrakit apply`.
     Upgrade(lifecycle::UpgradeArgs),
+    /// Replace the cluster's keys, such as after an admin has left or a backup has leaked
+    ///
+    /// Replaces InfraKit's CA, which ends every login and token; the backup key; and the orchestrator's keys. For Kubernetes, these
+    /// are its CAs, the service-account key and the key for Secrets, and each machine is drained three times. For a Swarm, they are
+    /// its CA and its join tokens. No machine is replaced. If the command fails or is interrupted, run it again.
+    Rotate(lifecycle::RotateArgs),
     /// Prove on a throwaway copy that a cluster survives failures, a rollout and a restore
     ///
     /// Shows what it will create, and asks for confirmation. While it writes to the copy, it breaks a worker, destroys the leader's
@@ -126,6 +132,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Restore(args) => Box::pin(lifecycle::restore(args, global)).await,
         ClusterVerb::Recover(args) => Box::pin(lifecycle::recover(args, global)).await,
         ClusterVerb::Upgrade(args) => Box::pin(lifecycle::upgrade(args, global)).await,
+        ClusterVerb::Rotate(args) => Box::pin(lifecycle::rotate(args, global)).await,
         ClusterVerb::Drill(args) => return Box::pin(drill::run(args, global)).await,
         ClusterVerb::TakeBackup { request } => Box::pin(super::cluster_backup::take(&request)).await,
         ClusterVerb::Delete(args) => Box::pin(lifecycle::delete(args, global)).await,

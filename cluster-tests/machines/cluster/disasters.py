@@ -104,7 +104,7 @@ def restore(cluster):
     name = back_up(cluster)["name"]
     lost = plant(cluster)
     check_refusals(cluster, name)
-    key = (LAPTOP.home / f".config/infrakit/backup-keys/{cluster.name}-{name[-19:-7]}.key").read_text()
+    key = max((LAPTOP.home / ".config/infrakit/backup-keys").glob(f"{cluster.name}-*.key"), key=lambda it: it.stat().st_mtime).read_text()
     LAPTOP.wipe()
     add_earlier_entries()
     (LAPTOP.home / "backup.key").write_text(key)

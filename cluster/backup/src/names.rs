@@ -18,7 +18,8 @@ const SECONDS_PER_DAY: i64 = 86_400;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName {
     pub cluster: String,
-    /// Distinguishes a cluster from an earlier cluster with the same name.
+    /// The ID of the cluster's first backup key, which distinguishes it from an earlier cluster with the same name. After a rotation,
+    /// only the backup's header names the key that opens it.
     pub key_id: String,
     /// Distinguishes a cluster from its restored copies. See [`crate::history`].
     pub history: String,

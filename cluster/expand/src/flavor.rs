@@ -61,6 +61,7 @@ impl Input<'_> {
                     "KubeClusterID": self.name,
                     "Version": release_of(self.cluster),
                     "Hardened": self.cluster.is_hardened().then_some(true),
+                    "KeyStage": Some(self.cluster.key_stage().0).filter(|it| *it > 0),
                     "Install": self.pinned_install(pool),
                     "PodSubnet": control_plane_only(pod_subnet),
                     "ServiceSubnet": control_plane_only(service_subnet),

@@ -88,7 +88,10 @@ pub async fn take(file: &ClusterFile, host: Option<&str>) -> Result<LastBackup, 
 }
 
 /// The managers need no credentials of the provider, but may be lost.
-async fn control_plane(file: &ClusterFile, host: Option<&str>) -> Result<Vec<Description>, Failure> {
+pub(crate) async fn control_plane(
+    file: &ClusterFile,
+    host: Option<&str>,
+) -> Result<Vec<Description>, Failure> {
     if let Ok(Ok(machines)) = tokio::time::timeout(MANAGERS_TIMEOUT, members_of(file, host)).await {
         return Ok(machines);
     }

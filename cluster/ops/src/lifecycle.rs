@@ -1,4 +1,4 @@
-//! Creates, restores, recovers, upgrades and deletes a cluster.
+//! Creates, restores, recovers, upgrades and deletes a cluster, and rotates its keys.
 
 mod agents;
 pub(crate) mod checks;
@@ -12,6 +12,7 @@ pub mod recover;
 pub(crate) mod refusals;
 pub mod restore;
 pub(crate) mod restore_steps;
+pub mod rotate;
 mod run;
 mod runner;
 pub(crate) mod seed;

@@ -12,6 +12,7 @@ use model::{Description, GroupId, GroupState, InstanceRef, Opaque, Part, Revisio
 use spi::boot::{BootService, ManagerSetup, without_live_settings};
 use spi::{Class, Error, Finding, Flavors, interface};
 
+use super::scope_types::Purpose;
 use super::{Plugins, no_flavor};
 use crate::agents::step_cache::Steps;
 
@@ -61,7 +62,8 @@ impl Plugins {
             let mut list = settings.steps(&flavor.properties);
             list.extend(settings.manager.iter().flat_map(ManagerSetup::steps));
             let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
-            list.extend(session.client.flavors(flavor.plugin.subtype()).steps(&properties).await?);
+            let plugin = self.flavor(&session, flavor, Purpose::reading("", &[])).await;
+            list.extend(plugin.steps(&properties).await?);
             Ok::<_, Error>(Arc::new(Steps::new(list, settings.environment)))
         };
         cell.get_or_try_init(|| fetch).await.cloned().map_err(|error| self.redact_error(error))

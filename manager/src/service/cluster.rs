@@ -65,6 +65,15 @@ impl Cluster for Service {
         Ok(Response::new(pb::BackupKeyReply { key: key.unwrap_or_default() }))
     }
 
+    async fn rotate_backup_key(&self, request: Request<pb::RotateBackupKeyRequest>) -> Answered<pb::Done> {
+        let pb::RotateBackupKeyRequest { request_id, key } = request.get_ref();
+        let key = <[u8; 32]>::try_from(&key[..])
+            .map_err(|_| api::Error::new(api::Code::Invalid, "a backup key must have 32 bytes"))?;
+        let change = model::Change::RotateBackupKey { key: model::access::Secret::new(&key[..]) };
+        self.propose(api::request_id(request_id)?, &super::principal(&request), change).await?;
+        Ok(Response::new(pb::Done {}))
+    }
+
     async fn backup(&self, request: Request<pb::BackupRequest>) -> Answered<Self::BackupStream> {
         self.record_disclosure(&request, "the managers' state, with all keys and secrets,").await?;
         super::queue::take_turn_if(true).await?;

@@ -10,7 +10,7 @@ impl Change {
     pub fn level(&self) -> u32 {
         match self {
             Change::ReportVolumes(_) | Change::ForgetVolumes(_) | Change::AllowDataLoss { .. } => 5,
-            Change::WithSecrets { .. } | Change::Disclose { .. } => 5,
+            Change::WithSecrets { .. } | Change::Disclose { .. } | Change::RotateBackupKey { .. } => 5,
             Change::CreateToken(new) if new.login_rules.owner.is_some() => 5,
             Change::Member(it) if it.order == Order::Reboot => 5,
             Change::DeclareObjects { groups, .. } if groups.iter().any(|it| it.level() == 5) => 5,

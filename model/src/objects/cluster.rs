@@ -9,7 +9,7 @@ use super::spec::{Kind, Relations};
 use crate::group::spec::{Allocation, GroupSpec, Window, Windows};
 use crate::ids::ObjectKey;
 
-pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change};
+pub use change::{ConfirmedBy, FixedField, Requirement, check_change, check_flavor_change, key_stage_of};
 pub use types::cluster::*;
 
 pub const KIND: Kind = Kind {

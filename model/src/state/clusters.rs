@@ -29,6 +29,7 @@ impl State {
         match change {
             Change::Declare { items } => {
                 self.check_control_plane(items)?;
+                self.check_key_stage(None, items)?;
                 self.check_ranges(None, items)
             }
             Change::DeclareObjects { objects, groups, renames, .. } => {
@@ -38,7 +39,9 @@ impl State {
                 let mut clusters = objects.iter().filter(|it| is_cluster(&it.spec.key));
                 clusters.try_for_each(|it| self.check_cluster_change(it))?;
                 self.check_control_plane(groups)?;
-                self.check_ranges(objects.iter().map(|it| &it.spec).find(|it| is_cluster(&it.key)), groups)
+                let cluster = objects.iter().map(|it| &it.spec).find(|it| is_cluster(&it.key));
+                self.check_key_stage(cluster, groups)?;
+                self.check_ranges(cluster, groups)
             }
             _ => Ok(()),
         }

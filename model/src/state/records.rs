@@ -40,6 +40,15 @@ pub struct BackupKey {
     pub key: Secret,
     /// Whether an administrator has fetched a copy. Without one, the backups are lost with the managers.
     pub exported: bool,
+    /// The key that the first rotation has replaced. Since feature level 5.
+    pub replaced: Option<Secret>,
+}
+
+impl BackupKey {
+    /// The cluster's first key, for digests and names that must never change.
+    pub fn first(&self) -> &Secret {
+        self.replaced.as_ref().unwrap_or(&self.key)
+    }
 }
 
 /// A deletion that waits until its successors serve. Since feature level 4.

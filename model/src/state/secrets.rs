@@ -11,17 +11,27 @@ use crate::event::Kind;
 use crate::limits::{MAX_CREATION_TIME, MAX_FORMER_VALUES, MOST_SECRETS};
 use crate::objects::ObjectSpec;
 use crate::objects::cluster::{MESH_SECRET, is_cluster};
-use crate::state::{FormerSecret, GroupState, Member, StoredSecret};
+use crate::state::{BackupKey, FormerSecret, GroupState, Member, StoredSecret};
 use crate::time::Timestamp;
 
 impl State {
     pub(super) fn use_backup_key(&mut self, context: &mut Context<'_>, key: &Secret, export: bool) -> Answer {
-        let stored =
-            self.backup_key.get_or_insert_with(|| super::BackupKey { key: key.clone(), exported: false });
+        let stored = self.backup_key.get_or_insert_with(|| BackupKey {
+            key: key.clone(),
+            exported: false,
+            replaced: None,
+        });
         if export {
             stored.exported = true;
             context.emit(None, Kind::BackupKeyExported, "the backup key was exported");
         }
+        Answer::Done
+    }
+
+    pub(super) fn rotate_backup_key(&mut self, context: &mut Context<'_>, key: &Secret) -> Answer {
+        let replaced = self.backup_key.as_ref().map(|it| it.first().clone());
+        self.backup_key = Some(BackupKey { key: key.clone(), exported: true, replaced });
+        context.emit(None, Kind::BackupKeyRotated, "the backup key was replaced");
         Answer::Done
     }
 

@@ -7,8 +7,14 @@ mod provider;
 pub use blueprints::{BLUEPRINTS, GENERIC, UNSUITABLE, blueprint_of, unsupported_fields, variables_of};
 pub use kinds::{KINDS, SCHEMAS, aliases, credential_variables, kind};
 #[cfg(feature = "kubernetes")]
-pub use kubernetes::etcd_snapshot;
+pub use kubernetes::{etcd_snapshot, new_keys as new_kubernetes_keys};
 pub use provider::{cluster_provider, plugin};
+
+/// Stands in for the function of the Kubernetes flavor.
+#[cfg(not(feature = "kubernetes"))]
+pub fn new_kubernetes_keys(_: &str, _: u32) -> Result<Vec<(String, String)>, spi::Error> {
+    Err(spi::Error::internal("this program was built without the feature `kubernetes`"))
+}
 
 #[cfg(test)]
 mod schemas;

@@ -93,9 +93,12 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
             size: *size,
             if_revision: if_revision.map(|it| it.0),
         }),
-        Change::UseBackupKey { key, export } => {
-            Wire::UseBackupKey(pb::BackupKey { key: key.expose().to_vec().into(), exported: *export })
-        }
+        Change::UseBackupKey { key, export } => Wire::UseBackupKey(pb::BackupKey {
+            key: key.expose().to_vec().into(),
+            exported: *export,
+            replaced: None,
+        }),
+        Change::RotateBackupKey { key } => Wire::RotateBackupKey(key.expose().to_vec().into()),
         Change::DeclareObjects { objects, groups, origin, prune, renames } => {
             Wire::DeclareObjects(pb::DeclareObjects {
                 renames: objects::renames(renames),
@@ -287,6 +290,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             volumes: volumes::from_references(it.volumes)?,
             change: from_nested(it.change)?,
         },
+        Wire::RotateBackupKey(key) => Change::RotateBackupKey { key: Secret::new(&key[..]) },
         Wire::Disclose(what) => Change::Disclose { what },
         Wire::WithSecrets(it) => {
             let secret = |set: pb::SetSecret| (SecretName::new(set.name), Secret::new(&set.value[..]));

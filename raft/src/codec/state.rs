@@ -152,10 +152,11 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         prunes: state.prunes.iter().map(prune::state).collect(),
         protected: state.protected.iter().map(key).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
-        backup_key: state
-            .backup_key
-            .as_ref()
-            .map(|it| pb::BackupKey { key: it.key.expose().to_vec().into(), exported: it.exported }),
+        backup_key: state.backup_key.as_ref().map(|it| pb::BackupKey {
+            key: it.key.expose().to_vec().into(),
+            exported: it.exported,
+            replaced: it.replaced.as_ref().map(|it| it.expose().to_vec().into()),
+        }),
         ..pb::State::default()
     };
     after.encode(written).expect("a Vec has no size limit");
@@ -223,8 +224,11 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     state.secrets = read.secrets.into_iter().map(from_secret).collect();
     state.terraform = read.terraform.into_iter().map(terraform::from_state).collect();
     state.tombstones = read.tombstones.into_iter().map(from_tombstone).collect();
-    state.backup_key =
-        read.backup_key.map(|it| BackupKey { key: Secret::new(&it.key[..]), exported: it.exported });
+    state.backup_key = read.backup_key.map(|it| BackupKey {
+        key: Secret::new(&it.key[..]),
+        exported: it.exported,
+        replaced: it.replaced.map(|it| Secret::new(&it[..])),
+    });
     for it in read.variables {
         let variable = Variable { value: Arc::from(it.value), index: LogIndex(it.index) };
         state.variables.insert(it.key, variable);

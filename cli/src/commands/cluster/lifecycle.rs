@@ -1,9 +1,9 @@
-//! `infrakit cluster create`, `restore`, `recover`, `upgrade` and `delete`.
+//! `infrakit cluster create`, `restore`, `recover`, `upgrade`, `rotate` and `delete`.
 
 use std::path::PathBuf;
 
 use clap::Args;
-use cluster_ops::lifecycle::{create, delete, recover, restore, upgrade};
+use cluster_ops::lifecycle::{create, delete, recover, restore, rotate, upgrade};
 use serde_json::json;
 
 use super::source::Source;
@@ -131,6 +131,46 @@ pub(super) async fn upgrade(args: UpgradeArgs, global: &Global) -> Result<(), Fa
     let options = upgrade::Options { no_backup: args.no_backup, yes: args.yes };
     let file = args.source.read().await?;
     output::done(global.output, &upgrade::run(file, &options, global.host()).await?)
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Keys {
+    /// InfraKit's own CA, and with it every login and token
+    Logins,
+    /// The key that encrypts the backups
+    BackupKey,
+    /// The keys of Kubernetes or the Swarm
+    Orchestrator,
+}
+
+#[derive(Args)]
+pub(crate) struct RotateArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Replace only these keys, separated by commas
+    #[arg(long, value_delimiter = ',', value_name = "KEYS")]
+    only: Vec<Keys>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// How long to wait before exiting with code 3, such as 30s or 10m
+    #[arg(long, default_value = "6h", value_name = "TIME")]
+    timeout: String,
+}
+
+pub(super) async fn rotate(args: RotateArgs, global: &Global) -> Result<(), Failure> {
+    let part = |keys: &Keys| match keys {
+        Keys::Logins => rotate::Part::Logins,
+        Keys::BackupKey => rotate::Part::BackupKey,
+        Keys::Orchestrator => rotate::Part::Orchestrator,
+    };
+    let options = rotate::Options {
+        only: args.only.iter().map(part).collect(),
+        yes: args.yes,
+        timeout: duration(&args.timeout)?,
+    };
+    let file = args.source.read().await?;
+    output::done(global.output, &rotate::run(file, &options, global.host()).await?)
 }
 
 #[derive(Args)]

@@ -7,11 +7,12 @@ use cluster_backup::local::Durability;
 use cluster_backup::managers::fetch_key;
 use cluster_backup::store::{AccessKey, Store};
 use model::objects::cluster::{BackupLocation, Backups};
+use raft::Key;
 
 use super::backup_key;
 use super::home::{cannot_use, create_directory};
 use crate::failure::Failure;
-use crate::managers::requests::set_secret;
+use crate::managers::requests::{request_id, set_secret};
 use crate::{console, exit};
 
 /// Not AWS's own variables, or the cluster would silently get its operator's credentials.
@@ -82,10 +83,24 @@ pub(crate) async fn is_key_saved(client: &Client) -> Result<bool, Failure> {
 
 /// Saves the cluster's backup key on this machine. Returns the sentence that tells the operator.
 pub async fn save_key(client: &Client, cluster: &str) -> Result<String, Failure> {
-    let key = fetch_key(client, false).await?;
+    let advice = write_key(cluster, &fetch_key(client, false).await?)?;
+    fetch_key(client, true).await?;
+    Ok(advice)
+}
+
+/// Gives the cluster a new backup key. Both keys are saved first, so that no backup can be without its key.
+pub(crate) async fn rotate_key(client: &Client, cluster: &str) -> Result<String, Failure> {
+    write_key(cluster, &fetch_key(client, false).await?)?;
+    let key = Key::draw();
+    let advice = write_key(cluster, &key)?;
+    let request = api::proto::RotateBackupKeyRequest { request_id: request_id(), key: key.expose().to_vec() };
+    client.call(async |it| it.cluster().rotate_backup_key(request.clone()).await).await?;
+    Ok(advice)
+}
+
+fn write_key(cluster: &str, key: &Key) -> Result<String, Failure> {
     let path = key_path(cluster, &key.id())?;
     create_directory(&path.with_file_name(""))?;
-    manager::backup::save_key(&path, &key).map_err(cannot_use(&path))?;
-    fetch_key(client, true).await?;
+    manager::backup::save_key(&path, key).map_err(cannot_use(&path))?;
     Ok(format!("a restore needs the key in {}; keep a copy off this machine", path.display()))
 }

@@ -75,25 +75,39 @@ async fn latest<'a>(
 ) -> Result<Option<&'a BackupName>, Failure> {
     let all = &catalog.names;
     let Some(last) = all.last() else { return Ok(None) };
-    let key_id = key.map_or_else(|| last.key_id.clone(), Key::id);
+    let clusters = BTreeMap::from_iter(all.iter().map(|it| (it.key_id.clone(), it)));
+    let mut key_id = last.key_id.clone();
     // The latest may be that of an empty cluster, which was created by mistake after the loss.
-    if key.is_none() && all.iter().any(|it| it.key_id != key_id) {
-        return Err(Failure::usage(format!(
-            "the storage has backups of several clusters named `{}`",
-            file.name
-        ))
-        .remedy(format!("choose with --from or --key-file; {}", see_list(file))));
+    if clusters.len() > 1 {
+        let Some(key) = key else {
+            return Err(Failure::usage(format!(
+                "the storage has backups of several clusters named `{}`",
+                file.name
+            ))
+            .remedy(format!("choose with --from or --key-file; {}", see_list(file))));
+        };
+        for (id, latest) in clusters {
+            // A name has the ID of its cluster's first key.
+            let header = async { Sealed::read(catalog.open(latest)?).await };
+            if id == key.id() || header.await.is_ok_and(|it| it.key_id() == key.id()) {
+                key_id = id;
+            }
+        }
     }
     let of_key = all.iter().filter(|it| it.key_id == key_id);
     let heads = BTreeMap::from_iter(of_key.map(|it| (&it.history, it)));
     if heads.len() <= 1 {
         // With a wrong key, the verification names the right one.
-        return Ok(heads.into_values().next().or(Some(last)));
+        return Ok(heads.into_values().next());
     }
-    let key = key_for(&file.name, &key_id, key)?;
     let mut candidates = Vec::new();
     for head in heads.values() {
-        match async { Sealed::read(catalog.open(head)?).await?.state(&key).await }.await {
+        let read_state = async {
+            let sealed = Sealed::read(catalog.open(head)?).await?;
+            let key = key_for(&file.name, &sealed.key_id(), key)?;
+            Ok::<_, Failure>(sealed.state(&key).await?)
+        };
+        match read_state.await {
             Ok(it) if history::has_run_at(&it.state, &site_of(assets, &it.head.cluster)) => {
                 candidates.push(*head)
             }

@@ -233,13 +233,13 @@ impl Endpoint {
         self.save(name)
     }
 
+    fn authority(&self) -> &Value {
+        &self.kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"]
+    }
+
     /// Returns a command that uses the entry.
     pub(crate) fn save_kubeconfig(&self, name: &str, configs: Kubeconfigs) -> Result<String, Failure> {
-        let context = configs.save(
-            name,
-            &self.address,
-            &self.kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"],
-        )?;
+        let context = configs.save(name, &self.address, self.authority())?;
         Ok(format!("kubectl{} get nodes", context.map(|it| format!(" --context {it}")).unwrap_or_default()))
     }
 
@@ -287,6 +287,10 @@ pub async fn refresh(name: &str) -> Result<Option<Value>, Failure> {
                     console::warn(&format!("infrakit: cannot update the kubeconfig: {}", failure.what));
                 } else if new.address != endpoint.address && !new.kubeconfig.is_null() {
                     note_new_address(&new.address);
+                } else if new.authority() != endpoint.authority() {
+                    console::note(
+                        "infrakit: the kubeconfig now has the cluster's new CA; if this command fails, repeat it",
+                    );
                 }
                 endpoint = new;
             }

@@ -29,8 +29,9 @@ pub(super) fn name<W: World>(key: &str, member: &Instance, context: &Context<W>)
         return Ok(key.to_owned());
     }
     let digest = context.state.backup_key.as_ref().map(|it| {
-        let digest =
-            Sha256::new_with_prefix("infrakit entry name\0").chain_update(it.key.expose()).chain_update(key);
+        let digest = Sha256::new_with_prefix("infrakit entry name\0")
+            .chain_update(it.first().expose())
+            .chain_update(key);
         format!("redacted-{}", HEXLOWER.encode(&digest.finalize()[..8]))
     });
     match digest {

@@ -10,7 +10,7 @@ use cluster_expand::resolved::{self, SSH_KEY};
 use cluster_expand::{ExistingGroup, Input, manifests};
 use model::draft::{self, Yaml};
 use model::objects::ObjectSpec;
-use model::objects::cluster::{Cluster, check_change, is_cluster};
+use model::objects::cluster::{Cluster, KeyStage, check_change, is_cluster};
 use model::{GroupState, State};
 use serde_json::Value;
 use spi::ssh_keys::{AuthorizedKey, is_key_text};
@@ -131,6 +131,7 @@ impl Service {
                 cluster.resolved.insert(key, value);
             }
         }
+        cluster.resolved.extend(inputs.key_stage.map(|it| (KeyStage::KEY.to_owned(), it.to_string())));
 
         resolve_keys(&mut cluster, old, &inputs.ssh_keys)?;
         if !resolved::is_complete(&cluster) {

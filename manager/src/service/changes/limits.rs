@@ -204,6 +204,9 @@ fn check_inputs(
         return Err(needs_admin("rename, import or store a secret"));
     }
     let Some(inputs) = &mut request.cluster_inputs else { return Ok(()) };
+    if inputs.key_stage.is_some() {
+        return Err(needs_admin("rotate the keys"));
+    }
     inputs.resolved.clear();
     let cluster = stored.spec.read(Cluster::read);
     let control_plane = cluster.groups.first().and_then(|id| state.group(id));

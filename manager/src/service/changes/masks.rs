@@ -31,8 +31,8 @@ enum Subject {
 }
 
 fn keyed_digest(state: &State, subject: Subject, text: &str) -> u64 {
-    // Unlike the CA, the backup key never changes, so a spec that was saved with its masks can still be applied.
-    let stable = state.backup_key.as_ref().map(|it| &it.key);
+    // Unlike the CA, the first backup key never changes, so a spec that was saved with its masks can still be applied.
+    let stable = state.backup_key.as_ref().map(|it| it.first());
     let key = stable.or(state.authorities.as_ref().map(|it| &it.signing.key));
     let mut digest = Sha256::new_with_prefix("infrakit mask\0");
     for part in [key.map_or(&[][..], |it| it.expose()), &[subject as u8][..], text.as_bytes()] {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{BackupLocation, Cluster, Orchestrator};
+use super::{BackupLocation, Cluster, KeyStage, Orchestrator};
 use crate::part::Opaque;
 
 /// The options of a provider that do not decide which machines it lists.
@@ -144,8 +144,10 @@ pub fn check_change(old: &Cluster, new: &Cluster) -> Result<BTreeSet<Requirement
 pub fn check_flavor_change(cluster: &Cluster, old: &Opaque, new: &Opaque) -> Result<(), FixedField> {
     for (field, declared) in cluster.orchestrator.ranges() {
         let property = field.rsplit('.').next().unwrap_or(field);
-        let was = flavor_property(old, property);
-        let is = flavor_property(new, property);
+        let text =
+            |it| flavor_property(it, property, |it| it.as_str().map(str::to_owned)).unwrap_or_default();
+        let was = text(old);
+        let is = text(new);
         if is != was && is != declared.to_string() {
             return Err(FixedField { field, was, is });
         }
@@ -153,15 +155,21 @@ pub fn check_flavor_change(cluster: &Cluster, old: &Opaque, new: &Opaque) -> Res
     Ok(())
 }
 
-/// A property of the flavor itself or of a part of a `combo`, or an empty string.
-fn flavor_property(properties: &Opaque, name: &str) -> String {
+/// The stage of the keys that a machine with these flavor properties has.
+pub fn key_stage_of(properties: &Opaque) -> KeyStage {
+    KeyStage(
+        flavor_property(properties, KeyStage::KEY, |it| it.as_u64()?.try_into().ok()).unwrap_or_default(),
+    )
+}
+
+/// A property of the flavor itself or of a part of a `combo`.
+fn flavor_property<T>(properties: &Opaque, name: &str, read: impl Fn(&Value) -> Option<T>) -> Option<T> {
     fn get<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
         map.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
     let properties: Value = serde_json::from_str(properties.as_json()).unwrap_or_default();
     let parts = properties.as_array().into_iter().flatten().filter_map(|part| get(part, "Properties"));
-    let found = parts.chain([&properties]).find_map(|it| get(it, name)?.as_str());
-    found.unwrap_or_default().to_owned()
+    parts.chain([&properties]).find_map(|it| read(get(it, name)?))
 }
 
 fn backup_place(cluster: &Cluster) -> Option<(&BackupLocation, Option<&str>)> {

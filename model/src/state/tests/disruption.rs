@@ -27,7 +27,7 @@ impl Machine {
         let mut machine = Self::new();
         machine.state.level = 5;
         let properties = json!({
-            "Swarm": {},
+            "Kubernetes": {"Version": "1.34"},
             "Provider": {"Plugin": "hetzner", "Location": "nbg1"},
             "Access": {"SSHKey": "key.pub"},
             "Workers": {"workers": {"Size": workers}},
@@ -176,4 +176,45 @@ fn a_node_that_a_user_has_drained_counts_as_out_of_service() {
     machine.commit(pool(WORKERS, 2, 2));
     assert!(!machine.drains(WORKERS, 1));
     assert!(machine.drains(WORKERS, 0));
+}
+
+fn pool_at_key_stage(id: &str, size: u32, stage: u32) -> GroupSpec {
+    let mut pool = pool(id, size, 1);
+    let mut properties: serde_json::Value =
+        serde_json::from_str(pool.template.flavor.properties.as_json()).unwrap();
+    properties["KeyStage"] = stage.into();
+    pool.template.flavor.properties = Opaque::from_json(properties.to_string());
+    pool
+}
+
+#[test]
+fn the_keys_advance_by_one_stage_when_every_machine_has_the_current_one_and_never_go_back() {
+    let mut machine = Machine::with_pools(1, true);
+    let advances = |machine: &mut Machine, stage: u32| {
+        let key = key("cluster/prod").unwrap();
+        let mut spec = crate::objects::ObjectSpec::clone(&machine.state.objects[&key].spec);
+        let mut document: serde_json::Value = serde_json::from_str(spec.document.as_json()).unwrap();
+        document["options"]["Resolved"]["KeyStage"] = stage.to_string().into();
+        spec.document = Opaque::from_json(document.to_string());
+        let pools = [(CONTROL_PLANE, 3), (WORKERS, 1)];
+        let answer = machine.apply(Change::DeclareObjects {
+            objects: vec![spec.into()],
+            groups: pools.map(|(id, size)| Declaration::of(pool_at_key_stage(id, size, stage))).into(),
+            origin: Default::default(),
+            prune: None,
+            renames: Default::default(),
+        });
+        !matches!(answer, Answer::Refused(_))
+    };
+    assert!(!advances(&mut machine, 2));
+    assert!(advances(&mut machine, 1));
+    for (group, size) in [(CONTROL_PLANE, 3), (WORKERS, 1)] {
+        assert!(!advances(&mut machine, 2));
+        (0..size).for_each(|slot| machine.updates(group, slot));
+        machine.tell(group, Fact::AllReplaced(machine.pool(group).target));
+    }
+    assert!(advances(&mut machine, 2));
+    assert!(!advances(&mut machine, 1));
+    assert!(matches!(machine.commit(pool_at_key_stage(WORKERS, 1, 1)), Answer::Refused(_)));
+    assert!(!matches!(machine.commit(pool_at_key_stage(WORKERS, 2, 2)), Answer::Refused(_)));
 }

@@ -96,10 +96,11 @@ impl Cluster<'_> {
             let expiry =
                 self.key(kind).ok().and_then(|key| keys::validity(&key.der())).map(|(_, until)| until);
             if let Some(expiry) = expiry.filter(|expiry| *expiry < now + AUTHORITY_WARNING) {
-                let secret = self.secret_name(kind.secret());
+                let secret = self
+                    .secret_name(&keys::of_generation(kind.secret(), self.properties.key_stage().signer()));
                 findings.push(Finding::bad(
                     format!("the certificate authority in `{secret}` expires at {expiry}"),
-                    "move the workloads to a new cluster; the plugin cannot rotate a CA",
+                    "run `infrakit cluster rotate FILE`; groups without a cluster's file need a new cluster",
                 ));
             }
         }

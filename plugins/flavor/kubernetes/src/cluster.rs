@@ -17,7 +17,7 @@ use crate::declared::Declared;
 use crate::encryption::Rewrites;
 use crate::etcd::Etcd;
 use crate::inventory::Inventory;
-use crate::keys::{Credential, KeyKind};
+use crate::keys::{Credential, KeyKind, of_generation};
 use crate::machine::{Machine, short_hash};
 use crate::membership::Membership;
 use crate::properties::{Network, Properties, Role};
@@ -184,9 +184,19 @@ impl<'a> Cluster<'a> {
         self.addresses().iter().chain(voters).copied().collect()
     }
 
-    /// A stored key, or one that this call has generated.
+    /// The key that signs, with the public parts of all that are trusted.
     pub(crate) fn key(&self, kind: KeyKind) -> Result<Credential, Error> {
-        let name = self.secret_name(kind.secret());
+        let stage = self.properties.key_stage();
+        let mut key = self.key_of(kind, stage.signer())?;
+        for generation in stage.trusted().into_iter().skip(1) {
+            key.public += &self.key_of(kind, generation)?.public;
+        }
+        Ok(key)
+    }
+
+    /// A stored key, or one that this call has generated.
+    pub(crate) fn key_of(&self, kind: KeyKind, generation: u32) -> Result<Credential, Error> {
+        let name = self.secret_name(&of_generation(kind.secret(), generation));
         let value =
             self.context.secrets.get(&name).cloned().or_else(|| self.context.to_store().remove(&name));
         let value = value.ok_or_else(|| not_yet(format!("the secret `{name}` does not exist")))?;
@@ -196,9 +206,11 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn clients(&self) -> Result<Arc<Clients>, String> {
         let port = self.record.as_ref().ok_or("the cluster has no machine yet")?.network.port;
-        let keys = [KeyKind::Cluster, KeyKind::Etcd]
-            .map(|it| self.context.secrets.get(&self.secret_name(it.secret())));
-        let id = short_hash(&format!("{} {keys:?} {port}", self.properties.cluster));
+        let stage = self.properties.key_stage();
+        let keys = [KeyKind::Cluster, KeyKind::Etcd].map(|it| {
+            self.context.secrets.get(&self.secret_name(&of_generation(it.secret(), stage.newest())))
+        });
+        let id = short_hash(&format!("{} {keys:?} {stage:?} {port}", self.properties.cluster));
         if let Some(known) = self.shared.clients.get(&id) {
             return Ok(known);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -19,11 +19,13 @@ pub(crate) const CLIENT_LIFETIME: Duration = Duration::from_secs(3600);
 /// The timeout of a single request. A few of them must fit into the 15 s of a plugin call.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Trusts only this authority, and presents a new certificate from it with full rights.
+/// Trusts only these authorities, and presents a new certificate from the first one with full rights.
 pub(crate) fn client_config(authority: &Credential) -> Result<ClientConfig, Box<dyn Error + Send + Sync>> {
     let own = authority.issue("infrakit", "system:masters", CLIENT_LIFETIME)?;
     let mut roots = RootCertStore::empty();
-    roots.add(authority.der().into())?;
+    for certificate in CertificateDer::pem_slice_iter(authority.public.as_bytes()) {
+        roots.add(certificate?)?;
+    }
     let config = ClientConfig::builder_with_provider(kit::http::crypto_provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

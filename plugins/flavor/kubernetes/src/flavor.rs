@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use k8s_openapi::jiff::Timestamp;
-use spi::steps::Step;
+use spi::steps::{Component, Step};
 use spi::volumes::{VolumeQuery, VolumeReport};
 use spi::workloads::Snapshot;
 use spi::{
@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Shared, not_yet};
 use crate::cluster_settings::ClusterSettings;
 use crate::declared::Declared;
 use crate::drain::Unfinished;
-use crate::keys::{DAY, KeyKind};
+use crate::keys::{DAY, KeyKind, of_generation};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
 use crate::volumes::{Storage, node_names};
@@ -144,7 +144,7 @@ impl Cluster<'_> {
         let needed_until =
             Timestamp::now() + if self.record.is_some() { Duration::ZERO } else { MIN_AUTHORITY_LIFETIME };
         for kind in KeyKind::ALL {
-            let name = self.secret_name(kind.secret());
+            let name = self.secret_name(&of_generation(kind.secret(), self.properties.key_stage().newest()));
             let Some(secret) = self.context.secrets.get(&name) else { continue };
             let checked = kind.parse(secret).and_then(|key| {
                 if kind == KeyKind::ServiceAccount { Ok(()) } else { key.check_authority(needed_until) }
@@ -340,7 +340,13 @@ impl Flavors for Flavor {
     }
 
     async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
-        Ok(update::steps(self.role, &Properties::read(properties)?))
+        let read = Properties::read(properties)?;
+        // The first keys need no context, and may not exist yet.
+        let keys = match read.fields.key_stage {
+            0 => Component::default(),
+            _ => self.cluster(properties)?.keys_component()?,
+        };
+        Ok(update::steps(self.role, &read, keys))
     }
 
     async fn warnings(&self, properties: &Opaque) -> Result<Vec<String>, Error> {

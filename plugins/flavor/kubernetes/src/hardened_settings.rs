@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::keys::of_generation;
 use crate::properties::{Properties, Role};
 use crate::record::Hardening;
 
@@ -100,23 +101,30 @@ pub(crate) fn apply(properties: &Properties, role: Role, stage: Hardening) -> Pr
     hardened
 }
 
-/// The paths and contents of the files that the API server's flags name.
-pub(crate) fn api_server_files(properties: &Properties, key: &str) -> [(String, String); 4] {
+/// The paths and contents of the files that the API server's flags name, apart from the [`encryption_files`].
+pub(crate) fn api_server_files(properties: &Properties) -> [(String, String); 2] {
     let rules = &properties.fields.audit_rules;
     let audit_policy = match rules.is_empty() {
         true => include_str!("hardened_settings/audit.yaml").to_owned(),
         false => json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "rules": rules}).to_string(),
     };
+    [
+        (format!("{FILES}/admission.yaml"), include_str!("hardened_settings/admission.yaml").to_owned()),
+        (format!("{FILES}/audit.yaml"), audit_policy),
+    ]
+}
+
+/// `keys` has each key with its generation. The first key encrypts.
+pub(crate) fn encryption_files(keys: &[(u32, String)]) -> [(String, String); 2] {
+    let entry = |(generation, key): &(u32, String)| json!({"name": of_generation("infrakit", *generation), "secret": key});
     let plain = json!({"identity": {}});
-    let encrypted = json!({"secretbox": {"keys": [{"name": "infrakit", "secret": key}]}});
+    let encrypted = json!({"secretbox": {"keys": Vec::from_iter(keys.iter().map(entry))}});
     // The first provider writes, and all of them read.
     let encryption = |providers: [&Value; 2]| {
         let resources = json!([{"resources": ["secrets"], "providers": providers}]);
         json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources})
     };
     [
-        (format!("{FILES}/admission.yaml"), include_str!("hardened_settings/admission.yaml").to_owned()),
-        (format!("{FILES}/audit.yaml"), audit_policy),
         (ENCRYPTION.off.to_owned(), encryption([&plain, &encrypted]).to_string()),
         (ENCRYPTION.on.to_owned(), encryption([&encrypted, &plain]).to_string()),
     ]

@@ -19,6 +19,7 @@ use crate::cluster::{Cluster, not_yet};
 use crate::encryption::{self, Rewrites};
 use crate::hardened_settings::{ENCRYPTION, KUBELET_VERIFICATION, Switch};
 use crate::host_pod::HostPod;
+use crate::keys::of_generation;
 use crate::machine::HARDENED_LABEL;
 use crate::membership::Membership;
 use crate::properties::{Properties, Role};
@@ -173,13 +174,33 @@ impl Cluster<'_> {
         })
     }
 
-    /// The stored key, or else a new one, which the managers store before they create the machine.
-    pub(crate) fn encryption_key(&self) -> Result<String, Error> {
-        let name = self.secret_name(encryption::SECRET);
-        if let Some(secret) = self.context.secrets.get(&name) {
-            return encryption::parse_key(secret).map(str::to_owned).map_err(|why| {
+    fn encryption_secret(&self, generation: u32) -> String {
+        self.secret_name(&of_generation(encryption::SECRET, generation))
+    }
+
+    /// The keys by generation, beginning with the one that encrypts. Retired keys still decrypt, so no Secret becomes unreadable.
+    pub(crate) fn stored_encryption_keys(&self) -> Result<Vec<(u32, String)>, Error> {
+        let stage = self.properties.key_stage();
+        let mut keys = Vec::new();
+        for generation in 0..=stage.newest() {
+            let name = self.encryption_secret(generation);
+            let Some(secret) = self.context.secrets.get(&name) else { continue };
+            let key = encryption::parse_key(secret).map_err(|why| {
                 Error::invalid(format!("kubernetes: the secret `{name}` is unusable: {why}"))
-            });
+            })?;
+            keys.push((generation, key.to_owned()));
+        }
+        keys.sort_by_key(|(generation, _)| *generation != stage.signer());
+        Ok(keys)
+    }
+
+    /// The stored keys. If none of them encrypts, the managers store a new one before they create the machine.
+    pub(crate) fn encryption_keys(&self) -> Result<Vec<(u32, String)>, Error> {
+        let signer = self.properties.key_stage().signer();
+        let name = self.encryption_secret(signer);
+        let mut keys = self.stored_encryption_keys()?;
+        if self.context.secrets.contains_key(&name) {
+            return Ok(keys);
         }
         if self.record.as_ref().is_some_and(|it| it.established && it.hardening.encrypts_secrets) {
             return Err(not_yet(format!(
@@ -188,7 +209,8 @@ impl Cluster<'_> {
         }
         let key = encryption::generate_key();
         self.context.store(name, &key);
-        Ok(key)
+        keys.insert(0, (signer, key));
+        Ok(keys)
     }
 
     /// Returns the stage to store.

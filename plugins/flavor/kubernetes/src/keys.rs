@@ -47,14 +47,14 @@ impl KeyKind {
         }
     }
 
-    /// The value of a new secret.
-    pub(crate) fn generate(self) -> Result<String, rcgen::Error> {
+    /// The value of a new secret. Each generation's authority has its own name, because some TLS libraries try only one of a name.
+    pub(crate) fn generate(self, generation: u32) -> Result<String, rcgen::Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         if self == Self::ServiceAccount {
             return Ok(key.serialize_pem());
         }
-        let mut params =
-            params(if self == Self::Cluster { "kubernetes" } else { self.secret() }, AUTHORITY_LIFETIME);
+        let name = if self == Self::Cluster { "kubernetes" } else { self.secret() };
+        let mut params = params(&of_generation(name, generation), AUTHORITY_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign];
         Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
@@ -74,7 +74,12 @@ impl KeyKind {
     }
 }
 
-/// A certificate or public key, and its private key, both in PEM.
+/// The name of a secret, an authority or a key for a generation of keys.
+pub(crate) fn of_generation(name: &str, generation: u32) -> String {
+    if generation == 0 { name.to_owned() } else { format!("{name}-{generation}") }
+}
+
+/// A certificate or public key, and its private key, both in PEM. During a rotation, the other trusted one follows in `public`.
 #[derive(Clone)]
 pub(crate) struct Credential {
     pub(crate) public: String,

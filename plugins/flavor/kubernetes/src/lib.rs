@@ -48,6 +48,7 @@ mod registries;
 mod removed_apis;
 mod review;
 mod roster;
+mod rotation;
 mod script;
 mod serving_certificates;
 mod snapshot;
@@ -68,6 +69,7 @@ use spi::{Kind, Plugin, Schema};
 
 use flavor::Flavor;
 use properties::{Properties, Role};
+pub use rotation::new_keys;
 pub use snapshot::etcd_snapshot;
 
 /// The kind of this plugin.

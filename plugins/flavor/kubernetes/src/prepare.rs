@@ -158,7 +158,7 @@ impl Cluster<'_> {
         for kind in KeyKind::ALL {
             let name = self.secret_name(kind.secret());
             if !self.context.secrets.contains_key(&name) {
-                self.context.store(name, kind.generate().map_err(Error::internal)?);
+                self.context.store(name, kind.generate(0).map_err(Error::internal)?);
             }
         }
         Ok(())
@@ -263,6 +263,10 @@ impl Cluster<'_> {
                 "a worker with Kubernetes {version} must wait until the whole control plane has been upgraded"
             )));
         }
+        // The controller manager could still sign the kubelet's certificate with the old key.
+        if self.properties.key_stage() > control_plane.oldest_key_stage {
+            return Err(not_yet("a new worker must wait until the whole control plane has the new keys"));
+        }
         if !self.properties.fields.skip_manager_validation {
             self.api().await.map_err(not_yet)?;
         }
@@ -280,20 +284,12 @@ impl Cluster<'_> {
             (step == Step::JoinControlPlane)
                 .then(|| (format!("{DIRECTORY}/cluster.yaml"), registration.upload())),
         );
-        for kind in KeyKind::ALL.into_iter().filter(|_| step != Step::JoinWorker) {
-            let key = self.key(kind)?;
-            files.extend(
-                kind.files()
-                    .map(|it| format!("/etc/kubernetes/pki/{it}"))
-                    .into_iter()
-                    .zip([key.public, key.key]),
-            );
+        if step != Step::JoinWorker {
+            files.extend(self.key_files()?);
         }
         if step != Step::JoinWorker && registration.properties.fields.hardened {
-            files.extend(hardened_settings::api_server_files(
-                registration.properties,
-                &self.encryption_key()?,
-            ));
+            files.extend(hardened_settings::api_server_files(registration.properties));
+            files.extend(hardened_settings::encryption_files(&self.encryption_keys()?));
         }
         if step != Step::Init {
             // A bootstrap token could register any Node. This certificate can register only its own.

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use spi::Error;
 use spi::workloads::Amounts;
+use types::cluster::KeyStage;
 use types::versions::VERSIONS;
 use types::{Allocation, Opaque, Problem};
 
@@ -55,6 +56,8 @@ pub(crate) struct Fields {
     /// With `BootService`: encrypts Secrets, gives the kubelets signed certificates, and adds an audit log and other safe settings.
     /// Set it in every group of the cluster. It cannot be undone.
     pub(crate) hardened: bool,
+    /// How far the rotations of the cluster's keys have come. `infrakit cluster rotate` sets it; do not set it yourself.
+    pub(crate) key_stage: u32,
     /// For a hardened control plane: the `rules` of the audit policy, in place of the default ones.
     pub(crate) audit_rules: Vec<serde_json::Map<String, serde_json::Value>>,
     /// With `BootService`: mirrors, logins and checksums for the installation.
@@ -246,6 +249,10 @@ impl Properties {
             true => Fields::default().parse(),
             false => spi::properties::read_opaque::<Fields>("kubernetes", properties)?.parse(),
         }
+    }
+
+    pub(crate) fn key_stage(&self) -> KeyStage {
+        KeyStage(self.fields.key_stage)
     }
 
     pub(crate) fn gpu_count(&self) -> Option<u64> {

@@ -15,7 +15,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Chunks = BoxStream<'static, Result<Vec<u8>, String>>;
 
-/// The snapshot of the member on this machine. `authority` is the secret `kubernetes.CLUSTER.etcd-ca`.
+/// The snapshot of the member on this machine. `authority` has the certificate and the key of etcd's CA.
 pub async fn etcd_snapshot(authority: &str) -> Result<Chunks, String> {
     let tls = client_config(&KeyKind::Etcd.parse(authority)?).map_err(|it| it.to_string())?;
     let replies = Etcd::new(tls).snapshot(Ipv4Addr::LOCALHOST.into()).await?;

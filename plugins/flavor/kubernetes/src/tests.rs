@@ -16,6 +16,7 @@ mod keys;
 mod membership;
 mod nodes;
 mod readiness;
+mod rotation;
 mod serving_certificates;
 mod updates;
 mod validation;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use spi::{Peer, Scope};
 use types::Problem;
+use types::cluster::KeyStage;
 
 use crate::cluster_settings::ClusterSettings;
 use crate::machine::short_hash;
@@ -29,6 +30,8 @@ struct Summary {
     add_on_files: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_hardened: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key_stage: Option<u32>,
 }
 
 pub(crate) fn scope_name(cluster: &str) -> String {
@@ -46,6 +49,7 @@ pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
             .map(|(name, it)| (name.clone(), short_hash(&format!("{} {}", it.url, it.sha256))))
             .collect(),
         is_hardened: properties.fields.hardened,
+        key_stage: Some(properties.fields.key_stage).filter(|it| *it > 0),
     })
     .unwrap_or_default();
     let mut scope = Scope::new(scope_name(&properties.cluster), summary);
@@ -74,6 +78,8 @@ pub(crate) struct Group {
     pub(crate) image_repository: Option<String>,
     /// Its spec is, and so are the templates of its members.
     is_hardened: bool,
+    /// Among its spec and the templates of its members.
+    pub(crate) oldest_key_stage: KeyStage,
     pub(crate) rolling: bool,
     pub(crate) destroying: bool,
 }
@@ -122,6 +128,7 @@ impl Topology {
                 summaries(&peer.target, Some(&name)).chain(summaries(&peer.running, Some(&name))).next()?;
             let (addresses, rolling, destroying) =
                 (addresses(&peer.allocation), peer.rolling, peer.destroying);
+            let all = || [&peer.target, &peer.running].into_iter().flat_map(|it| summaries(it, Some(&name)));
             Some(Group {
                 name: peer.group.clone(),
                 role,
@@ -131,10 +138,8 @@ impl Topology {
                 size: peer.allocation.count(),
                 roster: Roster::of(peer),
                 image_repository,
-                is_hardened: [&peer.target, &peer.running]
-                    .into_iter()
-                    .flat_map(|scopes| summaries(scopes, Some(&name)))
-                    .all(|(_, it)| it.is_hardened),
+                is_hardened: all().all(|(_, it)| it.is_hardened),
+                oldest_key_stage: KeyStage(all().map(|(_, it)| it.key_stage).min().flatten().unwrap_or(0)),
                 rolling,
                 destroying,
             })

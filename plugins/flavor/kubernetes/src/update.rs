@@ -1,4 +1,4 @@
-//! What the agent changes on a running machine: containerd, Kubernetes, the kubelet's settings, and access to registries.
+//! What the agent changes on a running machine: containerd, Kubernetes, the kubelet's settings, the keys, and access to registries.
 
 use kit::boot::WRITE_FILE;
 use spi::steps::{Component, Content, Step};
@@ -16,14 +16,14 @@ const ROLLBACK: &str = include_str!("update/rollback.sh");
 const STAGE_RUNTIME: &str = include_str!("update/stage_runtime.sh");
 const RUNTIME: &str = include_str!("update/runtime.sh");
 const BEFORE_STAGING: &str = include_str!("update/before_staging.sh");
-const CONFIGURATION: &str = include_str!("update/configuration.sh");
+pub(crate) const CONFIGURATION: &str = include_str!("update/configuration.sh");
 const IMAGES: &str = include_str!("update/images.sh");
 const KUBERNETES: &str = include_str!("update/kubernetes.sh");
 /// The boot script acts on the first. With the others, a kubelet rejects the state that it has stored.
 const FIXED_KUBELET_SETTINGS: [&str; 3] = ["failSwapOn", "cpuManagerPolicy", "memoryManagerPolicy"];
 
 /// The flavor installs nothing without `BootService`, so it then has no steps.
-pub(crate) fn steps(role: Role, properties: &Properties) -> Vec<Step> {
+pub(crate) fn steps(role: Role, properties: &Properties, keys: Component) -> Vec<Step> {
     if properties.fields.boot_service.is_none() {
         return Vec::new();
     }
@@ -42,6 +42,7 @@ pub(crate) fn steps(role: Role, properties: &Properties) -> Vec<Step> {
     }
     steps.push(Step::new("containerd", "", Content::Component(containerd(properties))));
     steps.push(Step::new("Kubernetes", KUBELET_PATCH, Content::Component(kubernetes(role, properties))));
+    steps.push(Step::new("the keys", "", Content::Component(keys)));
     steps
 }
 
@@ -98,6 +99,7 @@ pub(crate) fn apply_in_place(from: &mut Properties, to: &Properties) {
         return;
     }
     from.version = from.version.max(to.version);
+    from.fields.key_stage = to.fields.key_stage;
 
     let settings = &mut from.fields.kubeadm.kubelet_configuration;
     let new_settings = &to.fields.kubeadm.kubelet_configuration;

@@ -155,8 +155,8 @@ pub trait Flavors: Send + Sync + 'static {
         Err(Error::new(Class::InvalidSpec, format!("this flavor cannot update `{}` in place", instance.id)))
     }
 
-    /// What the agent on each member maintains for these properties. The result must depend on nothing else. Only for plugins that
-    /// list `Steps/0.1.0`.
+    /// What the agent on each member maintains for these properties. Besides them, the result may depend only on secrets of
+    /// the context that never change. Only for plugins that list `Steps/0.1.0`.
     ///
     /// [`can_update`](Self::can_update) may accept a change that the steps carry out. The managers replace members without an agent.
     async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {

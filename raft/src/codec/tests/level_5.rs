@@ -163,7 +163,16 @@ fn people() -> Vec<Change> {
             Owner { until: Some(Timestamp(u64::MAX)), ..Owner::of_login(Person::Oidc(identity)) },
         ),
         Change::Disclose { what: "the backup key".into() },
+        Change::UseBackupKey { key: model::access::Secret::new(&[1; 32][..]), export: false },
+        Change::RotateBackupKey { key: model::access::Secret::new(&[2; 32][..]) },
+        Change::RotateBackupKey { key: model::access::Secret::new(&[3; 32][..]) },
     ]
+}
+
+#[test]
+fn a_rotated_backup_key_remembers_the_first() {
+    let stored = replay(State::default(), &entries(changes())).backup_key.expect("there is a key");
+    assert_eq!((stored.key.expose()[0], stored.first().expose()[0], stored.exported), (3, 1, true));
 }
 
 #[test]

@@ -93,7 +93,7 @@ async fn a_server_beside_old_ones_only_decrypts_and_later_every_template_gets_th
 fn the_users_own_audit_rules_replace_the_default_ones() {
     let rules = json!([{"level": "RequestResponse"}]);
     let own = properties(json!({"Hardened": true, "BootService": {}, "AuditRules": rules}));
-    let files = hardened_settings::api_server_files(&Properties::read(&own).unwrap(), "key");
+    let files = hardened_settings::api_server_files(&Properties::read(&own).unwrap());
     let (_, policy) = files.iter().find(|(path, _)| path.ends_with("audit.yaml")).unwrap();
     assert_eq!(serde_json::from_str::<Value>(policy).unwrap()["rules"], rules);
 }

@@ -223,7 +223,7 @@ async fn a_new_machine_has_the_registry_files_that_the_agent_maintains() {
     worker.write("bin/kubeadm", PROGRAM);
     worker.run("configure containerd").unwrap();
     let read = Properties::read(&properties(json!({"BootService": {}, "Install": install}))).unwrap();
-    let steps = crate::update::steps(Role::Worker, &read);
+    let steps = crate::update::steps(Role::Worker, &read, Default::default());
     let file = |text| spi::steps::Content::Text { text, mode: 0o600 };
     assert!(steps[0].is_exclusive && steps[0].content == file(worker.read(&steps[0].path[1..])));
     let (path, text) = crate::registries::login_file(&read.fields.install).unwrap();

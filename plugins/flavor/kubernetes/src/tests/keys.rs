@@ -38,7 +38,7 @@ async fn the_key_formats_of_kubeadm_and_openssl_are_accepted() {
 
 #[tokio::test]
 async fn an_unusable_authority_is_refused_without_quoting_it() {
-    let (good, other) = (authority(P256, ""), KeyKind::ServiceAccount.generate().unwrap());
+    let (good, other) = (authority(P256, ""), KeyKind::ServiceAccount.generate(0).unwrap());
     let certificate = &good[..good.find("-----BEGIN EC").unwrap()];
     for (secret, why) in [
         ("hunter2".to_owned(), "no private key"),

@@ -7,7 +7,10 @@ use spi::steps::{Content, components_digest};
 use super::api_server::FakeApi;
 use super::*;
 use crate::recovery::{self, WORKLOADS_BEFORE};
-use crate::update::steps;
+
+fn steps(role: Role, properties: &Properties) -> Vec<spi::steps::Step> {
+    crate::update::steps(role, properties, Default::default())
+}
 
 /// Properties with `BootService`, `Install.Runtime`, and this merge patch.
 fn installed(patch: &Value) -> Opaque {

@@ -56,6 +56,7 @@ impl Remote {
         let params = ValidateFlavor {
             r#type: self.subtype.clone(),
             properties: any(properties),
+            context: self.context().await?,
             ..Default::default()
         };
         self.ask(method, &params).await
