@@ -59,8 +59,9 @@ pub async fn serve(
     let lock = std::fs::File::create(LOCK).and_then(|file| file.lock().map(|()| file));
     let _lock = lock.map_err(cannot_use(Path::new(LOCK)))?;
     let client = Client::new(&Addresses::parse(SOCKET)?, None)?;
-    let key = fetch_key(&client, false).await?;
     let encoded = fetch_state(&client).await?;
+    // In the other order, a key that has just been replaced could seal a state with its successor.
+    let key = fetch_key(&client, false).await?;
     let Backup { head, state, .. } = Backup::decode(encoded.clone().into()).map_err(Error::InvalidState)?;
     let (object, cluster) = cluster_in(&state).ok_or(Error::NoCluster)?;
     let spec = cluster.backups.as_ref().ok_or(Error::BackupsDisabled)?;

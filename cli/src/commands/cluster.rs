@@ -83,7 +83,7 @@ pub(crate) enum ClusterVerb {
     Upgrade(lifecycle::UpgradeArgs),
     /// Replace the cluster's keys, such as after an admin has left or a backup has leaked
     ///
-    /// Replaces InfraKit's CA, which ends every login and token; the backup key; and the orchestrator's keys. For Kubernetes, these
+    /// Replaces the backup key; InfraKit's CA, which ends every login and token; and the orchestrator's keys. For Kubernetes, these
     /// are its CAs, the service-account key and the key for Secrets, and each machine is drained three times. For a Swarm, they are
     /// its CA and its join tokens. No machine is replaced. If the command fails or is interrupted, run it again.
     Rotate(lifecycle::RotateArgs),

@@ -12,8 +12,8 @@ from topology import GROUP_TAG
 
 # A colleague on the same laptop, who has never connected.
 COLLEAGUE = ("env", "XDG_CONFIG_HOME=/run/operator/colleague", "DOCKER_CONFIG=/run/operator/colleague/docker")
-REPLACE = "mkdir /root/keys; mv /etc/ssh/ssh_host_* /root/keys; ssh-keygen -A; systemctl restart ssh"
-PUT_BACK = "mv /root/keys/* /etc/ssh; rmdir /root/keys; systemctl restart ssh"
+REPLACE = "mkdir /var/tmp/keys; mv /etc/ssh/ssh_host_* /var/tmp/keys; ssh-keygen -A; systemctl restart ssh"
+PUT_BACK = "mv /var/tmp/keys/* /etc/ssh; rmdir /var/tmp/keys; systemctl restart ssh"
 
 
 def fingerprint(server):

@@ -6,9 +6,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
+from kubernetes_in_place import create_old
 from laptops import LAPTOP, OTHER_LAPTOP
-from subject import CONTROL_PLANE, POOL, changed, on
+from subject import CONTROL_PLANE, KUBERNETES_VERSION, POOL, changed, on
 from support import check, until
+from swarm_updates import is_upgraded, upgraded_spec
 
 ANY = range(256)
 HOST_POD = ["run", "host", "--image=none", "--dry-run=server", '--overrides={"spec":{"hostPID":true}}']
@@ -180,19 +182,26 @@ def people(cluster):
 
 def pipeline(cluster):
     """Knows only the managers' addresses and a token, and has no provider's credentials."""
-    cluster.ensure_created()
-    spec = cluster.read()
-    spec = changed(spec, "Access", From=[*cluster.sources, OTHER_LAPTOP.range])
-    cluster.apply(spec)
+    upgraded = create_old(cluster) if cluster.is_kubernetes else upgraded_spec(cluster)
+    sources = [*cluster.sources, OTHER_LAPTOP.range]
+    cluster.apply(changed(cluster.read(), "Access", From=sources))
+    upgraded = changed(upgraded, "Access", From=sources)
     before, runner = cluster.identities(CONTROL_PLANE), Person("runner")
     hosts = ",".join(f"{it['public']}:7701" for it in cluster.servers(CONTROL_PLANE))
     token = cluster.infrakit("token", "create", "--role", "operator", "--name", "ci", "-o", "name").split()[-1]
-    cluster.write(changed(spec, "ControlPlane", Type=spec["ControlPlane"]["Type"][::-1]))
     variables = ("env", f"INFRAKIT_HOST={hosts}", f"INFRAKIT_TOKEN={token}")
-    began = time.monotonic()
-    OTHER_LAPTOP.show(*runner.prefix, *variables, "infrakit", "apply", cluster.file, "--wait", "--timeout=20m")
+
+    def seconds_to_apply(spec):
+        cluster.write(spec)
+        began = time.monotonic()
+        OTHER_LAPTOP.show(*runner.prefix, *variables, "infrakit", "apply", cluster.file, "--yes", "--wait", "--timeout=20m")
+        return time.monotonic() - began
+
+    upgrade = seconds_to_apply(upgraded)
+    for it in cluster.servers():
+        check(KUBERNETES_VERSION in on(it, "kubelet --version") if cluster.is_kubernetes else is_upgraded(it), "a machine is not upgraded")
+    replacement = seconds_to_apply(changed(upgraded, "ControlPlane", Type=upgraded["ControlPlane"]["Type"][::-1]))
     check(not before & cluster.identities(CONTROL_PLANE), "the control plane was not replaced")
-    seconds = time.monotonic() - began
     LAPTOP.run("infrakit", "cluster", "login", cluster.file)
     cluster.check_whole()
-    return f"replaced the control plane in {seconds:.0f} s"
+    return f"upgraded the cluster in {upgrade:.0f} s, and replaced the control plane in {replacement:.0f} s"

@@ -13,7 +13,7 @@ from subject import CONTROL_PLANE, POOL, changed, on
 from support import RANDOM, check, until
 
 ANY = range(256)
-OLD = "/root/old-keys"
+OLD = "/var/tmp/old-keys"
 CURL = "curl -sk -m 5 --noproxy '*' -o /dev/null -w '%{http_code}'"
 LEGACY_TOKEN = {
     "apiVersion": "v1",
@@ -53,7 +53,7 @@ def kubernetes_probes(cluster, server):
 
 
 def swarm_probes(cluster, server):
-    on(server, f"rm -rf {OLD}; cp -a /var/lib/docker/swarm/certificates {OLD}")
+    on(server, f"rm -rf {OLD}; cp -a /var/lib/docker/swarm/certificates {OLD}; sed -i '/: /d; /^$/d' {OLD}/swarm-node.key")
     probes = {}
     for role in ("worker", "manager"):
         token = cluster.client("swarm", "join-token", "-q", role).strip()
@@ -81,9 +81,9 @@ def kill_at(cluster, text, longest_delay):
     for server in cluster.servers():
         on(server, "systemctl kill -s KILL infrakit-agent; systemctl reset-failed infrakit-agent", codes=ANY)
     # The saved login may have ended, so a manager's own socket names the leader.
-    listed = on(cluster.servers(CONTROL_PLANE)[0], "infrakit -H /var/lib/infrakit/manager.sock manager ls -o json")
-    [leader] = [it["address"].rpartition(":")[0] for it in json.loads(listed)["items"] if it["role"] == "Leader"]
-    on(cluster.server_at(leader), "systemctl kill -s KILL infrakit; systemctl reset-failed infrakit")
+    server, script = cluster.servers(CONTROL_PLANE)[0], "infrakit -H /var/lib/infrakit/manager.sock manager ls -o json"
+    [leader] = until("there is a leader", lambda: [it for it in json.loads(on(server, script))["items"] if it["role"] == "Leader"], 60)
+    on(cluster.server_at(leader["address"].rpartition(":")[0]), "systemctl kill -s KILL infrakit; systemctl reset-failed infrakit")
 
 
 def check_kubernetes(cluster, server):
@@ -104,7 +104,7 @@ def rotate(cluster):
     token = cluster.infrakit("token", "create", "--role", "viewer", "-o", "name").strip()
     refused = {*probes, "InfraKit's token"} - set(accepted(cluster, server, probes, token))
     check(not refused, f"these are refused before the rotation: {refused}")
-    phases = [("replacing InfraKit's CA", 1), ("a restore needs the key", 0)]
+    phases = [("a restore needs the key", 0), ("replacing InfraKit's CA", 1)]
     phases += [(it, 60) for it in KUBERNETES_STAGES] if cluster.is_kubernetes else [("replacing the Swarm's CA", 1)]
     with (kubernetes_in_place if cluster.is_kubernetes else swarm_updates).serving(cluster) as answers:
         began = time.monotonic()

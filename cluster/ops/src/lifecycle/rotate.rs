@@ -27,12 +27,13 @@ use crate::spec::update::{client_of, stored};
 use crate::{backups, exit};
 
 const VARIABLE: &str = "infrakit.key-rotation";
+const AUTHORITY_TIMEOUT: Duration = Duration::from_mins(3);
 
-/// In the order of a rotation. The logins come first, because they could fetch every later key.
+/// In the order of a rotation. The backup key comes first, so that the old one opens no backup with a new key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    Logins,
     BackupKey,
+    Logins,
     Orchestrator,
 }
 
@@ -56,7 +57,9 @@ impl Progress {
     async fn load(client: &Client) -> Result<Option<Self>, Failure> {
         let request = pb::GetVariableRequest { key: VARIABLE.to_owned() };
         match client.call(async |it| it.variables().get(request.clone()).await).await {
-            Ok(variable) => Ok(serde_json::from_str(&variable.value).ok()),
+            Ok(variable) => {
+                Ok(serde_json::from_str(&variable.value).ok().filter(|it: &Self| !it.remaining.is_empty()))
+            }
             Err(error) if error.code == Code::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -113,7 +116,7 @@ async fn rotate(file: &ClusterFile, options: &Options, host: Option<&str>) -> Re
             unfinished
         }
         None => {
-            let all = [Part::Logins, Part::BackupKey, Part::Orchestrator].into_iter();
+            let all = [Part::BackupKey, Part::Logins, Part::Orchestrator].into_iter();
             let remaining = all.filter(|it| options.only.is_empty() || options.only.contains(it)).collect();
             Progress { remaining, last_stage: applied.cluster.key_stage().next().end().0 }
         }
@@ -145,8 +148,24 @@ async fn rotate(file: &ClusterFile, options: &Options, host: Option<&str>) -> Re
     Ok(format!("cluster `{name}` has its new keys"))
 }
 
-/// Logs in by SSH, and saves the contexts.
+/// Logs in by SSH, and saves the contexts. A rotation of InfraKit's CA would end the login, so this first waits for its end.
 async fn log_in(file: &ClusterFile, control_plane: &[model::Description]) -> Result<Client, Failure> {
+    let logins = file.logins();
+    let remote = logins.remote(logins.first_reachable(control_plane).await?, None)?;
+    let began = Instant::now();
+    loop {
+        let shown = remote.run(&format!("/usr/bin/infrakit -H {SOCKET} ca show")).await?;
+        if shown.contains("no rotation is in progress") {
+            break;
+        }
+        if began.elapsed() > AUTHORITY_TIMEOUT {
+            return Err(Failure::new("the managers have not finished replacing InfraKit's CA")
+                .cause(shown.trim())
+                .remedy("start or remove the managers that are down, and run the command again")
+                .exit(exit::DEADLINE));
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
     let session = Session::open(file, control_plane).await?;
     let mut record = Record::load(&file.name)?;
     session.save_all(file, &mut record).await?;
@@ -164,7 +183,7 @@ async fn rotate_logins(
     let machines = members::of_group(client, &file.control_plane()).await?;
     let logins = file.logins();
     let remote = logins.remote(logins.first_reachable(&machines).await?, None)?;
-    remote.run(&format!("/usr/bin/infrakit -H {SOCKET} ca rotate --wait")).await.map_err(resumable)?;
+    remote.run(&format!("/usr/bin/infrakit -H {SOCKET} ca rotate")).await.map_err(resumable)?;
     let client = log_in(file, &machines).await?;
     steps.done("replaced InfraKit's CA, and logged you in again");
     drop(steps);

@@ -341,10 +341,10 @@ impl Flavors for Flavor {
 
     async fn steps(&self, properties: &Opaque) -> Result<Vec<Step>, Error> {
         let read = Properties::read(properties)?;
-        // The first keys need no context, and may not exist yet.
-        let keys = match read.fields.key_stage {
-            0 => Component::default(),
-            _ => self.cluster(properties)?.keys_component()?,
+        let keys = match self.cluster(properties).and_then(|it| it.keys_component()) {
+            // The first keys may not exist yet, and only a rollback installs them.
+            Err(_) if read.fields.key_stage == 0 => Component::default(),
+            keys => keys?,
         };
         Ok(update::steps(self.role, &read, keys))
     }

@@ -83,7 +83,7 @@ impl Cluster<'_> {
         ]);
         let write_keys = format!("write_keys() {{\n{writes}}}\n");
         Ok(Component {
-            version: format!("stage {}", stage.0),
+            version: if stage.0 == 0 { String::new() } else { format!("stage {}", stage.0) },
             prepare: format!("{COMMON}has openssl || refuse 'rotating the keys needs openssl; install it'\n"),
             install: [&variables, COMMON, WRITE_FILE, WITHOUT_PROXY, CONFIGURATION, &write_keys, SCRIPT]
                 .concat(),

@@ -23,6 +23,9 @@ const BOOT_SERVICE_REPORT: &str = "\"$INFRAKIT_BOOT_DIR/report-kubernetes\" <<EN
 /// An image that brings its own kubelet may lack the second file.
 const RESTRICT_KUBELET_FILES: &str =
     "chmod 600 /var/lib/kubelet/config.yaml /etc/systemd/system/kubelet.service.d/10-kubeadm.conf || :\n";
+/// For a restore during a rotation. kubeadm gives the joining machines only the first authority.
+const PUBLISH_AUTHORITIES: &str = "kube -n kube-public get configmap cluster-info -o yaml | \
+    sed \"s|authority-data: .*|authority-data: $(base64 -w 0 /etc/kubernetes/pki/ca.crt)|\" | kube replace -f -\n";
 /// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
 pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
 
@@ -95,6 +98,9 @@ impl Script<'_> {
         }
         if self.step == Step::JoinControlPlane && fields.boot_service.is_some() {
             finish += &crate::core_dns::announcement();
+        }
+        if self.step == Step::Init && self.properties.key_stage().is_rotating() {
+            finish += PUBLISH_AUTHORITIES;
         }
         if self.step == Step::Init {
             let marker = format!("{DIRECTORY}/established.json");

@@ -84,13 +84,14 @@ patch_secrets() { # the patch, options of `kubectl get`
   shift
   kube get secrets -A -o 'jsonpath={range .items[*]}{"{"}"apiVersion":"v1","kind":"Secret","metadata":{"{"}"namespace":"{.metadata.namespace}","name":"{.metadata.name}"{"}}\n"}{end}' \
     "$@" >"$work/secrets.json" || return
-  [ ! -s "$work/secrets.json" ] || kube patch -f "$work/secrets.json" --type merge -p "$patch" >/dev/null
+  [ ! -s "$work/secrets.json" ] || kube patch -f "$work/secrets.json" --type merge -p "$patch" >/dev/null 2>"$work/errors" ||
+    ! grep -v NotFound "$work/errors" >&2
 }
 
 # An empty patch stores a Secret with the new key. A service account's Secret gets a new token when it has none.
 reissue_secrets() {
   marked=$(kube -n kube-public get configmap cluster-info -o 'jsonpath={.metadata.annotations.infrakit\.io/keys}') || return
-  [ "$marked" != "$generation" ] || return 0
+  [ "${marked:-0}" != "$generation" ] || return 0
   patch_secrets '{}' && patch_secrets '{"data": {"token": null}}' --field-selector type=kubernetes.io/service-account-token &&
     kube -n kube-public annotate --overwrite configmap cluster-info "infrakit.io/keys=$generation" >/dev/null
 }
@@ -112,8 +113,16 @@ restart_daemon_pods() {
   within 180 have_daemon_pods_returned || :
 }
 
-# Until its kubeconfig has the new authorities, a worker can still ask for a certificate with the old ones.
-if ! $is_control_plane && $signs_with_newest; then renew_kubelet_client; fi
+# The other control-plane machines may have restarted theirs before the previous stage had reached the leading controller manager.
+restart_other_proxies() {
+  for other in $(kube get nodes -l node-role.kubernetes.io/control-plane -o name | sed 's|.*/||' | grep -vxF "$node"); do
+    kube -n kube-system delete pods -l k8s-app=kube-proxy --field-selector "spec.nodeName=$other" --wait=false || :
+  done
+}
+
+if $signs_with_newest; then
+  if $is_control_plane; then restart_other_proxies; else renew_kubelet_client; fi
+fi
 systemctl stop kubelet
 write_keys
 if $is_control_plane; then
