@@ -110,9 +110,12 @@ pub fn discovered(client: &Client, status: &pb::ClusterStatus) -> Discovered {
 /// A client that follows the managers while [`during`] runs.
 pub fn client(name: &str, context: Context) -> Result<Client, Failure> {
     let client = context.client()?;
+    let credentials = context.credentials.clone();
     let session = IN_USE.get_or_init(|| Session { name: name.to_owned(), context, client: client.clone() });
     FIRST_USE.notify_one();
-    Ok(if session.name == name { session.client.clone() } else { client })
+    // A command may have logged in again.
+    let is_same = session.name == name && (name == UNSAVED || session.context.credentials == credentials);
+    Ok(if is_same { session.client.clone() } else { client })
 }
 
 /// Saves the managers' addresses in a new context.

@@ -77,7 +77,7 @@ pub(super) async fn rotate(
                 let what = format!("the machines have not finished {stage}");
                 return Err(super::resumable(Failure::new(what).cause(why).exit(exit::DEADLINE)));
             }
-            steps.waits(&stage.to_string(), &why);
+            steps.explains(&stage.to_string(), &why);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         steps.done(&format!("every machine has finished {stage}"));

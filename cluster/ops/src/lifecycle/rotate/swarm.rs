@@ -44,7 +44,7 @@ pub(super) async fn rotate(file: &ClusterFile, client: &Client, deadline: Instan
                 .remedy("start or remove the nodes that are down, and run the command again")
                 .exit(exit::DEADLINE));
         }
-        steps.waits("replacing the Swarm's CA", &why);
+        steps.explains("replacing the Swarm's CA", &why);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     steps.done("replaced the Swarm's CA and join tokens");
