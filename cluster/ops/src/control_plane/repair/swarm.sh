@@ -31,6 +31,7 @@ stop_orchestrator() {
 }
 
 has_quorum() { timeout 5 docker node ls; }
+has_final_authority() { [ "$(engine '{{.Swarm.Cluster.RootRotationInProgress}}')" = false ]; }
 rehearse() { [ "$(engine '{{.Swarm.ControlAvailable}}')" = true ] || fail "Docker has not loaded the Swarm's state"; }
 
 # Docker refuses to demote a manager that has lost its vote already.
@@ -168,6 +169,9 @@ restore() { # this machine's address
     fi
     within 60 has_quorum || fail "the restored Swarm has no leader"
     remove_deleted_workers
+    # Docker replaces the CA of a restored Swarm that has had `docker swarm ca --rotate`, and then its join tokens. It cannot finish that
+    # while a surviving worker is away.
+    within 30 has_final_authority || :
     # The backup has the ingress network.
     touch "$boot/ingress" "$boot/step-restored"
 }

@@ -23,7 +23,7 @@ async fn run_on_a_manager(file: &ClusterFile, client: &Client, script: &str) -> 
 
 pub(super) async fn rotate(file: &ClusterFile, client: &Client, deadline: Instant) -> Result<(), Failure> {
     let mut steps = console::steps();
-    let begin = format!("{IS_ROTATING} || docker swarm ca --rotate --detach");
+    let begin = format!("{IS_ROTATING} || (\n{})", include_str!("swarm_ca.sh"));
     run_on_a_manager(file, client, &begin).await?;
     let finish = format!(
         "if {IS_ROTATING}; then {LAGGING_NODES}; else docker swarm join-token --rotate -q worker >/dev/null && \
