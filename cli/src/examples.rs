@@ -17,6 +17,8 @@ const EXAMPLES: &[&str] = &[
     "cluster restore prod.yaml --key-file prod.key",
     "cluster recover prod.yaml",
     "cluster upgrade prod.yaml",
+    "cluster rotate prod.yaml",
+    "cluster rotate prod.yaml --only backup-key,logins",
     "cluster drill prod.yaml --junit drill.xml",
     "cluster take-backup take",
     "cluster delete prod.yaml",

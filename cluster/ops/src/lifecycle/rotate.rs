@@ -89,16 +89,21 @@ impl Part {
     }
 }
 
+/// Gives a failure a remedy, unless it has one.
 fn resumable(failure: Failure) -> Failure {
-    failure.remedy("the cluster keeps working; run the command again to continue the rotation")
+    match failure.remedy.is_empty() {
+        true => failure.remedy("the cluster keeps working; run the command again to continue the rotation"),
+        false => failure,
+    }
 }
 
 pub async fn run(file: ClusterFile, options: &Options, host: Option<&str>) -> Result<String, Failure> {
-    tokio::select! {
+    let result = tokio::select! {
         biased;
-        () = interrupted()? => Err(resumable(Failure::new("interrupted").exit(exit::INTERRUPTED))),
+        () = interrupted()? => Err(Failure::new("interrupted").exit(exit::INTERRUPTED)),
         result = Box::pin(rotate(&file, options, host)) => result,
-    }
+    };
+    result.map_err(resumable)
 }
 
 async fn rotate(file: &ClusterFile, options: &Options, host: Option<&str>) -> Result<String, Failure> {
@@ -110,9 +115,11 @@ async fn rotate(file: &ClusterFile, options: &Options, host: Option<&str>) -> Re
     feature_level::require_for_clusters(&client).await?;
     let applied = stored(&client, name).await?.0;
     let is_kubernetes = applied.cluster.is_kubernetes();
+    let mut outcome = format!("cluster `{name}` has its new keys");
     let mut progress = match Progress::load(&client).await? {
         Some(unfinished) => {
             console::note("continuing an unfinished rotation");
+            outcome += "; if a key may have leaked since this rotation began, run the command again";
             unfinished
         }
         None => {
@@ -145,7 +152,7 @@ async fn rotate(file: &ClusterFile, options: &Options, host: Option<&str>) -> Re
         })?;
         console::note(&backups::describe(&taken));
     }
-    Ok(format!("cluster `{name}` has its new keys"))
+    Ok(outcome)
 }
 
 /// Logs in by SSH, and saves the contexts. A rotation of InfraKit's CA would end the login, so this first waits for its end.
@@ -183,7 +190,7 @@ async fn rotate_logins(
     let machines = members::of_group(client, &file.control_plane()).await?;
     let logins = file.logins();
     let remote = logins.remote(logins.first_reachable(&machines).await?, None)?;
-    remote.run(&format!("/usr/bin/infrakit -H {SOCKET} ca rotate")).await.map_err(resumable)?;
+    remote.run(&format!("/usr/bin/infrakit -H {SOCKET} ca rotate")).await?;
     let client = log_in(file, &machines).await?;
     steps.done("replaced InfraKit's CA, and logged you in again");
     drop(steps);

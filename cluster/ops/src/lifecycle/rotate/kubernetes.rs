@@ -75,7 +75,7 @@ pub(super) async fn rotate(
         while let Some(why) = unfinished(client, &applied).await? {
             if Instant::now() > deadline {
                 let what = format!("the machines have not finished {stage}");
-                return Err(super::resumable(Failure::new(what).cause(why).exit(exit::DEADLINE)));
+                return Err(Failure::new(what).cause(why).exit(exit::DEADLINE));
             }
             steps.explains(&stage.to_string(), &why);
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -63,7 +63,10 @@ async fn without_boot_service_a_new_version_replaces_the_machines() {
 fn the_components_are_always_the_same_and_their_scripts_parse() {
     for patch in [json!({}), json!({"Install": null})] {
         let all = steps(Role::ControlPlane, &Properties::read(&installed(&patch)).unwrap());
-        assert_eq!(Vec::from_iter(all.iter().map(|it| it.name.as_str())), ["containerd", "Kubernetes"]);
+        assert_eq!(
+            Vec::from_iter(all.iter().map(|it| it.name.as_str())),
+            ["containerd", "Kubernetes", "the keys"]
+        );
         for step in all {
             let Content::Component(component) = step.content else { panic!("{}", step.name) };
             for script in [component.prepare, component.install] {
