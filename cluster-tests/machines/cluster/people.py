@@ -119,7 +119,8 @@ def seconds_until_refused(cluster, person, spec, kills_leader):
     stream = ["kubectl", "get", "nodes", "--watch"] if cluster.is_kubernetes else ["docker", "--context", cluster.name, "events", "--since=1"]
     streams = {"an open stream": stream, "an open shell": ["infrakit", "ssh", member, "echo in; sleep 600"], "open events": ["infrakit", "events", "--follow"]}
     commands = {stream[0]: orchestrator_command(cluster), "SSH": ["ssh", "-F", ssh_config, "infrakit-machine", "true"], "InfraKit": ["infrakit", "token", "ls"]}
-    check(all(person.may(*it) for it in commands.values()), "a command is refused before the removal")
+    # After the refused logins of an earlier removal, sshd drops this address for a while.
+    until("every command works before the removal", lambda: all(person.may(*it) for it in commands.values()), 120, 5)
     leader = cluster.leader() if kills_leader else None
     with ExitStack() as stack, ThreadPoolExecutor(6) as pool:
         running = {name: stack.enter_context(OTHER_LAPTOP.running(*person.prefix, *it)) for name, it in streams.items()}
