@@ -3,6 +3,7 @@
 mod accounts;
 mod backups;
 mod components;
+mod disks;
 mod edits;
 mod enrollment;
 mod files;
@@ -143,6 +144,7 @@ impl Agent<'_> {
             version: self.version.clone(),
             lineage: self.generation.0,
             index: self.generation.1,
+            disk: is_service(self.state_dir).then(disks::fullest).flatten(),
             network_failure: [&self.access_failure, &self.network_failure]
                 .into_iter()
                 .find(|it| !it.is_empty())

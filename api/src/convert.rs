@@ -291,6 +291,7 @@ impl pb::Condition {
             "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" | "ImageWatchStopped" => true,
             "BackupLate" | "NotificationsFailing" | "AddOnsDegraded" | "MachinesOverdue" => true,
             "MembersImpaired" | "MaintenanceHeld" => true,
+            "ServicesShort" | "DisksFilling" | "CertificatesExpiring" => true,
             "Healthy" => self.status == "False",
             _ => false,
         }
@@ -305,6 +306,7 @@ impl pb::Condition {
             "ClusterTimeSkewed",
             "VersionUnsupported",
             "NotHardened",
+            "WorkloadsUnknown",
         ]
         .contains(&self.r#type.as_str())
     }

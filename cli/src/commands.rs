@@ -46,6 +46,7 @@ pub(crate) mod var;
 pub(crate) mod watch;
 pub(crate) mod whoami;
 pub(crate) mod why;
+mod workloads;
 
 use std::ffi::OsStr;
 use std::future::Future;

@@ -7,6 +7,8 @@ const EXAMPLES: &[&str] = &[
     "cluster init prod.yaml --provider hetzner --flavor kubernetes",
     "cluster versions",
     "cluster create prod.yaml",
+    "cluster adopt prod.yaml",
+    "cluster release prod.yaml --dry-run",
     "cluster render prod.yaml",
     "cluster login prod.yaml",
     "cluster trust prod.yaml 4711=SHA256:Nh0Me49Zh9fDw/VYUfq43IJmI1T+XrjiYONPND8GzaM",

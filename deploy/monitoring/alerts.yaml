@@ -124,3 +124,24 @@ groups:
         annotations:
           summary: The last backup of manager {{ $labels.instance }} is two days old.
           description: Its log has the reason.
+      - alert: InfraKitServiceShort
+        expr: infrakit_service_running < infrakit_service_desired
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Service {{ $labels.service }} runs fewer replicas than desired.
+          description: "`infrakit get services` shows why."
+      - alert: InfraKitDiskFilling
+        expr: infrakit_node_disk_used_ratio >= 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A disk of node {{ $labels.node }} is {{ $value | humanizePercentage }} full.
+          description: Remove unused images and old logs, or enlarge the disk. `infrakit get nodes` lists all nodes.
+      - alert: InfraKitClusterCondition
+        expr: max by (type) (infrakit_cluster_condition{type=~"BackupLate|CertificatesExpiring|WorkloadsUnknown|NotificationsFailing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has the condition {{ $labels.type }}.
+          description: "`infrakit doctor` shows the cause and the remedy."

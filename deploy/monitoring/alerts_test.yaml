@@ -91,3 +91,23 @@ tests:
             exp_annotations:
               summary: Group web needs attention.
               description: It is stalled or degraded, has unhealthy members, or has unexpected instances. `infrakit why web` shows which.
+
+  - name: a short service, a full disk and a late backup each raise one alert
+    interval: 1m
+    input_series:
+      - {series: 'infrakit_raft_is_leader{instance="a"}', values: 1x10}
+      - {series: 'infrakit_service_desired{service="web"}', values: 2x10}
+      - {series: 'infrakit_service_running{service="web"}', values: 1x10}
+      - {series: 'infrakit_service_desired{service="db"}', values: 1x10}
+      - {series: 'infrakit_service_running{service="db"}', values: 0x2 1x8}
+      - {series: 'infrakit_node_disk_used_ratio{node="a"}', values: 0.9x10}
+      - {series: 'infrakit_node_disk_used_ratio{node="b"}', values: 0.5x10}
+      - {series: 'infrakit_cluster_condition{type="BackupLate"}', values: 1x10}
+      - {series: 'infrakit_cluster_condition{type="ServicesShort"}', values: 1x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="InfraKitServiceShort"}', value: 1}
+          - {labels: '{alertname="InfraKitDiskFilling"}', value: 1}
+          - {labels: '{alertname="InfraKitClusterCondition"}', value: 1}

@@ -20,7 +20,7 @@ pub(crate) struct About {
     pub(crate) plugin_schemas: model::draft::PluginSchemas,
     started_ms: u64,
     replica: Replica,
-    metrics: Metrics,
+    pub(crate) metrics: Metrics,
 }
 
 impl About {

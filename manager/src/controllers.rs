@@ -29,6 +29,7 @@ mod shared;
 pub(crate) mod status;
 mod traffic;
 mod users;
+pub(crate) mod workload_view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -459,6 +459,10 @@ impl World for Plugins {
         self.source_routes(source).await.map_err(|error| self.redact(&error.message))
     }
 
+    fn disk(&self, member: &model::InstanceRef) -> Option<api::proto::Disk> {
+        self.agents.get(member)?.disk
+    }
+
     async fn workloads(
         &self,
         group: &GroupId,

@@ -37,6 +37,7 @@ mod strays;
 mod terraform;
 mod variable;
 mod volumes;
+mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -121,6 +122,7 @@ pub(crate) struct ServiceParts {
     members: Arc<Members>,
     forward: Forward,
     queue: queue::Queue,
+    reading_workloads: tokio::sync::Mutex<()>,
     outages: watch::Receiver<Option<Outage>>,
     about: About,
     waiting: Arc<Semaphore>,
@@ -171,6 +173,7 @@ impl Service {
             waiting: Arc::new(Semaphore::new(WAITING)),
             image_warnings: watch::Sender::default(),
             overviews: Arc::default(),
+            reading_workloads: Default::default(),
             session_rate: Arc::default(),
             granted: watch::Sender::default(),
             issuer_keys: IssuerKeys::default(),

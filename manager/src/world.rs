@@ -377,6 +377,11 @@ pub trait World: Send + Sync + 'static {
         async { Ok(None) }
     }
 
+    /// The fullest file system of a member, as its agent has recently reported it.
+    fn disk(&self, _member: &InstanceRef) -> Option<api::proto::Disk> {
+        None
+    }
+
     /// What these instances hold on their own disks. `None` if the flavor reports no volumes.
     fn volumes(
         &self,

@@ -29,6 +29,7 @@ mod members;
 mod object_resize;
 mod object_state;
 mod objects;
+mod observed;
 mod order;
 mod people;
 mod protection;

@@ -1,5 +1,6 @@
 //! The spec of a `cluster`: a whole Kubernetes cluster or Swarm. The managers and the providers' plugins read it with the same code.
 
+mod adopted;
 mod backups;
 mod capacity;
 mod host_firewall;
@@ -21,6 +22,7 @@ use serde_json::{Value, json};
 use crate::field::{Field, Notes};
 use crate::ids::{GroupId, PluginName};
 
+pub use adopted::{Adopted, AdoptedMachine};
 pub use backups::{BackupLocation, Backups};
 pub use capacity::RangeShortage;
 pub use image_source::ImageSource;
@@ -54,6 +56,7 @@ pub struct Cluster {
     pub cloud_controller: Option<bool>,
     /// `Hardened`, as written. See [`Cluster::is_hardened`].
     pub asks_for_hardening: bool,
+    pub adopted: Option<Adopted>,
     /// The image of the test workload.
     pub test_image: Option<String>,
     pub provider: Provider,
@@ -154,6 +157,7 @@ impl Cluster {
             "MaxAge",
             "TestImage",
             "Hardened",
+            "Adopted",
         ];
         let properties = root.get("properties").required().with_only(&keys);
         let provider = Provider::read(properties.get("Provider").required());
@@ -188,6 +192,7 @@ impl Cluster {
             add_ons: add_ons.map(),
             cloud_controller: properties.get("Kubernetes").get("CloudController").flag(),
             asks_for_hardening: hardened == Some(true),
+            adopted: Adopted::read(properties.get("Adopted")),
             test_image: properties.get("TestImage").text(),
             provider,
             has_load_balancer: control_plane.get("LoadBalancer").flag().unwrap_or(false),
@@ -245,6 +250,8 @@ impl Cluster {
     /// Whether the spec has a field that InfraKit 0.5.0 cannot read.
     pub fn has_fields_of_level_5(&self) -> bool {
         self.maintenance.is_some()
+            || self.adopted.is_some()
+            || self.notifications.values().any(|it| it.heartbeat_interval.is_some())
             || self.provider.mesh.is_some()
             || self.address.is_some()
             || !self.access.people.is_empty()
@@ -292,7 +299,9 @@ impl Orchestrator {
                 "write `Swarm: {}`, or `Kubernetes` with a `Version` from `infrakit cluster versions`",
             );
         }
-        let mut taken = vec![("Provider.Network", provider.network())];
+        // An adopted cluster has the ranges that it has. Docker's default pool contains most private networks.
+        let is_new = cluster.get("Adopted").is_absent();
+        let mut taken = Vec::from_iter(is_new.then(|| ("Provider.Network", provider.network())));
         if kubernetes.is_absent() {
             let swarm = swarm.with_only(&["Version", "AddressPool", "Properties"]);
             let address_pool = ranges::separate(&swarm, "AddressPool", ranges::OVERLAYS, &mut taken);
@@ -305,7 +314,7 @@ impl Orchestrator {
             version: kubernetes.get("Version").required().text().unwrap_or_default(),
             pod_subnet: ranges::separate(&kubernetes, "PodSubnet", ranges::PODS, &mut taken),
             service_subnet: ranges::separate(&kubernetes, "ServiceSubnet", ranges::SERVICES, &mut taken),
-            has_cni: kubernetes.get("CNI").choice(&["flannel", "none"]) != Some("none"),
+            has_cni: kubernetes.get("CNI").choice(&["flannel", "none"]).map_or(is_new, |it| it == "flannel"),
         }
     }
 

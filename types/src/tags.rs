@@ -55,6 +55,16 @@ pub const HOST_KEY: &str = "infrakit.host-key";
 
 /// Set by a plugin on an instance that its provider refuses to delete, because a user has locked it there.
 pub const LOCKED: &str = "infrakit.locked";
+/// [`ADOPTED`] or [`RELEASED`]. `cluster delete` destroys a machine with this tag only if the user names it.
+pub const ORIGIN: &str = "infrakit.origin";
+/// The [`ORIGIN`] of a machine that ran in its cluster before InfraKit did.
+pub const ADOPTED: &str = "adopted";
+/// The [`ORIGIN`] of a machine whose cluster has left InfraKit.
+pub const RELEASED: &str = "released";
+/// The name of the instance's Node in Kubernetes, which is also the name of its etcd member.
+pub const KUBERNETES_NODE: &str = "infrakit.kubernetes.node";
+/// The ID of an adopted instance's node in the Swarm.
+pub const SWARM_NODE: &str = "infrakit.swarm.node";
 
 /// Set by a plugin on an instance that its provider is about to take away. The managers drain and replace the instance.
 pub const INTERRUPTED: &str = "infrakit.interrupted";

@@ -40,7 +40,8 @@ fn put(path: &str, text: &str, mode: u32) -> String {
     format!("put {} {} {mode:o}\n", shell_quote(path), shell_quote(text))
 }
 
-pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
+/// The script reads `managers`, `caller` and `seed.yaml` in `$INFRAKIT_BOOT_DIR`.
+pub fn step(data: &BootData, setup: &ManagerSetup) -> String {
     let plugins = plugins(data, setup);
     let options = setup.options.iter().map(|(key, value)| unit_word(&format!("--set={key}={value}")));
     let arguments = Vec::from_iter(plugins.values().map(|it| unit_word(it)).chain(options)).join(" ");

@@ -65,7 +65,8 @@ plugins_listen() { for it in $plugins; do [ -S "/run/infrakit/plugins/$it" ] || 
 set -f
 managers=$(cat managers)
 case $token in bootstrap | restore) is_first=1 ;; *) is_first= ;; esac
-[ "$is_first" ] || [ -e step-own-manager ] || for architecture in $other_architectures; do
+# `cluster adopt` uploads the programs, and writes no header.
+[ "$is_first" ] || [ -e step-own-manager ] || [ ! -e header ] || for architecture in $other_architectures; do
   copy_program "$architecture" || { echo "cannot copy the program for $architecture from the managers" >&2; exit 1; }
 done
 
@@ -98,7 +99,7 @@ listen: '$listen:7701'
 advertise: '$host:7701'
 join: ['$(echo "$managers" | sed "s/ /', '/g")']
 token-file: /etc/infrakit/token
-$([ -z "$is_first" ] || cat seed.yaml)
+$([ ! -e seed.yaml ] || cat seed.yaml)
 "
 [ "$token" != restore ] || restore_state
 sync

@@ -1,5 +1,6 @@
 //! `infrakit cluster` and `infrakit ssh`: a whole Kubernetes cluster or Swarm from one file.
 
+mod adoption;
 mod backups;
 mod drill;
 mod init;
@@ -23,7 +24,7 @@ use source::Source;
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterVerb {
-    /// Write the file for a new cluster
+    /// Write the file for a new cluster, or for one that runs already
     Init(init::InitArgs),
     /// List the versions of Kubernetes, with their end of life and the components that match them
     ///
@@ -36,6 +37,18 @@ pub(crate) enum ClusterVerb {
     /// reached another node. It leaves an InfraKit context, and a kubeconfig entry or a Docker context. If it
     /// fails or is interrupted, run it again. To change the cluster later, use `infrakit apply FILE`.
     Create(lifecycle::CreateArgs),
+    /// Take a running Swarm or kubeadm cluster under management, without restarting a workload
+    ///
+    /// First write its file with `cluster init FILE --from-cluster ssh://USER@HOST`. The command compares the file with the cluster,
+    /// shows a plan, installs the managers and the agents, and takes a backup. The managers then only observe, until you apply the
+    /// file with `Adopted.Observe: false`. If the command fails or is interrupted, run it again, or run `cluster release`.
+    Adopt(adoption::AdoptionArgs),
+    /// Remove InfraKit from a cluster, which keeps running
+    ///
+    /// This works for an adopted cluster, and for one that InfraKit has created. The plan lists what stops working. The machines,
+    /// their firewall, their mesh and their API proxy stay. Your kubeconfig entry or Docker context keeps working, without
+    /// InfraKit. If the command fails or is interrupted, run it again.
+    Release(adoption::AdoptionArgs),
     /// Print the groups and other objects that a cluster's file expands to
     Render(Source),
     /// Get access to an existing cluster, with the provider's credentials and an admin's SSH key
@@ -119,6 +132,8 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Init(args) => init::run(args, global).await,
         ClusterVerb::Versions => versions::run(global),
         ClusterVerb::Create(args) => Box::pin(lifecycle::create(args, global)).await,
+        ClusterVerb::Adopt(args) => Box::pin(adoption::adopt(args, global)).await,
+        ClusterVerb::Release(args) => Box::pin(adoption::release(args, global)).await,
         ClusterVerb::Render(source) => render(&source, global).await,
         ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,
         ClusterVerb::Invite(args) => Box::pin(people::invite(args, global)).await,

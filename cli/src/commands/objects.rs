@@ -7,6 +7,7 @@ use model::ObjectKey;
 use serde_json::{Value, json};
 
 use super::changes::{Target, key, names, summaries};
+use super::workloads::Listing;
 use crate::commands::client;
 use crate::commands::group::{self, GroupVerb};
 use crate::global::{Format, Global};
@@ -18,7 +19,7 @@ const MAX_ITEMS: usize = 50;
 
 #[derive(Args)]
 pub(crate) struct GetArgs {
-    /// Kinds (groups,ingresses), objects (ingress/web), a kind followed by names (group web api), or `all` [default: all]
+    /// A cluster's `nodes` or `services`, kinds (groups,ingresses), objects (ingress/web), a kind followed by names (group web api), or `all` [default: all]
     #[arg(value_name = "KIND|OBJECT")]
     what: Vec<String>,
     /// Print the stored spec of one object, in the form of a spec file
@@ -36,6 +37,13 @@ pub(crate) async fn run_get(GetArgs { what, spec }: GetArgs, global: &Global) ->
             Some(name) => group::run(GroupVerb::Inspect { name: name.to_string() }, global).await,
             None => print_spec(&get(&client, &key.path(), false).await?.spec.unwrap_or_default(), global),
         };
+    }
+    // A group may have one of these names.
+    if let [word] = &what[..]
+        && let Some(listing) = Listing::named(word)
+        && summaries::find(&client, &key(word)?).await?.is_none()
+    {
+        return listing.print(&client, global.output).await.map(|()| 0);
     }
     let (mut objects, mut specs) = (Vec::new(), Vec::new());
     if let Some(kinds) = kinds_in(&client, &what).await? {
@@ -81,7 +89,7 @@ async fn kinds_in(client: &Client, words: &[String]) -> Result<Option<Vec<Option
 fn with_tip(error: api::Error, key: &ObjectKey) -> Failure {
     let command = match key.path().trim_start_matches("group/").trim_end_matches('s') {
         _ if error.code != api::Code::NotFound => return error.into(),
-        "node" | "member" | "machine" => "describe GROUP".to_owned(),
+        "member" | "machine" => "describe GROUP".to_owned(),
         "event" => "events".to_owned(),
         noun @ ("manager" | "instance" | "plugin" | "secret" | "token" | "context" | "var") => {
             format!("{noun} ls")

@@ -64,7 +64,7 @@ impl Flavors for Kubernetes {
             capacity: [("cpu".into(), 2000), ("memory".into(), 8192)].into(),
             ..Node::default()
         };
-        Ok(Snapshot { template, nodes: members.iter().map(node).collect(), pending: Vec::new() })
+        Ok(Snapshot { template, nodes: members.iter().map(node).collect(), ..Snapshot::default() })
     }
 }
 

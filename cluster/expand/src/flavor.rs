@@ -71,7 +71,9 @@ impl Input<'_> {
             }
             Orchestrator::Swarm { version, address_pool } => {
                 let engine = version.as_ref().map(|version| json!({"Version": version}));
-                json!({"Engine": engine, "AddressPool": control_plane_only(address_pool), "EngineLabels": labels, "NodeLabels": labels})
+                // The engine of an adopted machine has the labels of its owner.
+                let engine_labels = labels.filter(|_| self.cluster.adopted.is_none());
+                json!({"Engine": engine, "AddressPool": control_plane_only(address_pool), "EngineLabels": engine_labels, "NodeLabels": labels})
             }
         }
     }

@@ -73,7 +73,7 @@ pub fn select_layout(cluster: &mut Cluster, features: Features, is_new: bool) {
     if is_new && features.hosts && cluster.wants_mesh() {
         cluster.resolved.insert(Cluster::MESH.to_owned(), true.to_string());
     }
-    if is_new || cluster.asks_for_hardening || cluster.is_hardened() {
+    if is_new && cluster.adopted.is_none() || cluster.asks_for_hardening || cluster.is_hardened() {
         harden(cluster, features);
     } else if cluster.pinned_release().is_some() {
         cluster.resolved.insert(Cluster::LAYOUT.to_owned(), PINNED_LAYOUT.to_owned());

@@ -42,6 +42,12 @@ pub enum Outcome {
 }
 
 pub async fn run(original: ClusterFile, options: &Options) -> Result<Outcome, Failure> {
+    // The copy's nodes would have the original's endpoint, and no pod network.
+    if original.cluster.adopted.is_some() {
+        return Err(original
+            .invalid("Adopted: the file does not have all that a copy of this cluster needs")
+            .remedy("run the drill with a file from `infrakit cluster init --provider`"));
+    }
     let mut file = copy::of(&original, options.spare_hosts.as_deref(), options.with_add_ons)?;
     cleanup::warn_of_earlier_drills()?;
     let junit = options.junit.as_deref().filter(|_| !options.dry_run);

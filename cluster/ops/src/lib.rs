@@ -3,6 +3,7 @@
 //! This crate parses no arguments and prints nothing. It reaches the user through [`console`], and returns its results.
 
 pub mod access;
+pub mod adoption;
 pub mod backups;
 pub mod bootstrap;
 pub mod console;

@@ -1,6 +1,6 @@
 //! Creates, restores, recovers, upgrades and deletes a cluster, and rotates its keys.
 
-mod agents;
+pub(crate) mod agents;
 pub(crate) mod checks;
 pub mod create;
 pub mod delete;

@@ -5,6 +5,7 @@ mod cron;
 mod decide;
 mod decision;
 mod demand;
+mod evictions;
 mod grow;
 mod inputs;
 mod matching;
@@ -18,6 +19,7 @@ mod workloads;
 
 pub use decide::decide;
 pub use decision::{Decision, Level, Note};
+pub use evictions::{Departure, Evictions, evictions};
 pub use inputs::{Cluster, Group, Inputs, Measure, Member, MemberState, Policy, Reading, Signal};
 pub use memory::Memory;
 pub use schedule::Schedule;

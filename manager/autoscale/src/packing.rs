@@ -70,6 +70,11 @@ impl<'a> Bin<'a> {
         }
     }
 
+    /// Takes back the latest [`Bin::add`] of a workload that is no daemon.
+    pub(crate) fn undo_add(&mut self) {
+        self.items.pop().into_iter().for_each(|it| self.account(&it, -1));
+    }
+
     fn account(&mut self, item: &Item<'a>, sign: i32) {
         for (at, amount) in &item.requests {
             self.free.get_mut(*at).into_iter().for_each(|free| *free -= i128::from(sign) * amount);
@@ -142,8 +147,7 @@ impl<'a> Packing<'a> {
             };
             let Some(&to) = targets.iter().find(takes).filter(|_| item.workload.pinned.is_empty()) else {
                 for at in moved.into_iter().rev() {
-                    let bin: &mut Bin<'a> = &mut self.bins[at];
-                    bin.items.pop().into_iter().for_each(|it| bin.account(&it, -1));
+                    Bin::undo_add(&mut self.bins[at]);
                 }
                 return Err(item.workload);
             };

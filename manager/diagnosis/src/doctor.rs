@@ -183,7 +183,7 @@ fn groups(
             continue;
         }
         let is_told = group.conditions.iter().any(|it| it.r#type == "Stalled");
-        if !group.converged && !is_told {
+        if !group.converged && !is_told && group.state != "Observed" {
             let why = group.waits.first().map_or(group.summary.as_str(), |wait| wait.message.as_str());
             if let Some((what, remedy)) = about_owner(why) {
                 findings.push(warning(what, remedy));

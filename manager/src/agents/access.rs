@@ -42,10 +42,12 @@ pub(crate) fn steps(
     steps
 }
 
-/// The account that operators log in to. A host of `ssh` has its owner's.
+/// The account that operators log in to. A host of `ssh` and an adopted machine have their owner's.
 fn account_on(cluster: &Cluster, member: &InstanceRef) -> Option<String> {
     if cluster.provider.hosts.is_empty() {
-        return Some(ADMIN_USER.to_owned());
+        return Some(
+            cluster.adopted_machine(member.id.as_str()).map_or(ADMIN_USER, |it| &it.user).to_owned(),
+        );
     }
     let (name, _) = member.id.as_str().split_once('@')?;
     cluster.mesh_hosts().into_iter().find(|host| host.name == name).map(|host| host.user)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use api::proto::{BackupReport, ComponentUpdate, OperatingSystem};
+use api::proto::{BackupReport, ComponentUpdate, Disk, OperatingSystem};
 use model::{InstanceRef, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -29,6 +29,7 @@ pub(crate) struct AgentReport {
     pub(crate) network_failure: String,
     pub(crate) system: Option<OperatingSystem>,
     pub(crate) backup: BackupReport,
+    pub(crate) disk: Option<Disk>,
 }
 
 /// A report's place among those of its agent.

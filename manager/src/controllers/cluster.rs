@@ -1,30 +1,37 @@
-//! `kind: cluster`: reports the state of the cluster's groups, schedules its backups, renewals and maintenance, and sends its notifications.
+//! `kind: cluster`: reports the state of the cluster's groups and services, schedules its backups, renewals and maintenance, and sends its notifications.
 
 mod alert;
 mod backups;
+mod heartbeat;
 mod maintenance;
 mod notifier;
 mod renewal;
+mod stranded;
 mod warnings;
+mod workloads;
 
 use async_trait::async_trait;
 use model::GroupId;
 use model::objects::ObjectSpec;
-use model::objects::cluster::{Cluster, ConfirmedBy, check_change};
+use model::objects::cluster::{Cluster, ConfirmedBy, Webhook, check_change};
 use spi::AddOnStatus;
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
-use super::status::{Item, Progress, Status, counted};
+use super::status::{Item, Problem, Progress, Status, counted};
 use crate::world::World;
 use backups::{BackupSchedule, BackupStatus};
+use heartbeat::Heartbeat;
 use maintenance::Maintenance;
 use notifier::Notifier;
 use renewal::Renewal;
+use workloads::WorkloadWatch;
 
 pub(super) struct ClusterController {
     backups: Option<BackupSchedule>,
     notifiers: Vec<Notifier>,
+    heartbeats: Vec<Heartbeat>,
+    workloads: WorkloadWatch,
     /// The control plane of a Kubernetes cluster.
     with_add_ons: Option<GroupId>,
     renewal: Renewal,
@@ -38,8 +45,16 @@ impl ClusterController {
     pub(super) fn new(spec: &ObjectSpec) -> Self {
         let cluster = spec.read(Cluster::read);
         let Cluster { backups, groups, notifications, .. } = cluster.clone();
+        let heartbeat = |(name, it): (&String, &Webhook)| {
+            Some(Heartbeat::new(name.clone(), it.url.clone(), it.heartbeat_interval?))
+        };
         Self {
-            with_add_ons: groups.first().filter(|_| cluster.is_kubernetes()).cloned(),
+            heartbeats: notifications.iter().filter_map(heartbeat).collect(),
+            workloads: WorkloadWatch::new(groups.clone()),
+            with_add_ons: groups
+                .first()
+                .filter(|_| cluster.is_kubernetes() && !cluster.is_observed())
+                .cloned(),
             renewal: Renewal::new(&cluster),
             kubernetes_version: cluster.kubernetes_version().map(str::to_owned),
             maintenance: Maintenance::new(&cluster),
@@ -48,7 +63,11 @@ impl ClusterController {
                 .chain(warnings::of_plain_traffic(&cluster))
                 .collect(),
             backups: backups.zip(groups.into_iter().next()).map(|(it, group)| BackupSchedule::new(it, group)),
-            notifiers: notifications.into_iter().map(|(name, it)| Notifier::new(name, it)).collect(),
+            notifiers: notifications
+                .into_iter()
+                .filter(|(_, it)| it.heartbeat_interval.is_none())
+                .map(|(name, it)| Notifier::new(name, it))
+                .collect(),
         }
     }
 }
@@ -101,6 +120,18 @@ impl<W: World> Controller<W> for ClusterController {
             }
             items.extend(add_ons);
         }
+        let workloads = self.workloads.advance(context).await?;
+        items.extend(workloads.item);
+        if let Some(all) = &mut problems {
+            // An alert stays open while its subject cannot be read.
+            let open = || {
+                notifier::open_subjects(&object)
+                    .filter(|it| workloads::SUBJECTS.iter().any(|prefix| it.starts_with(prefix)))
+            };
+            all.extend(
+                workloads.problems.unwrap_or_else(|| open().map(|it| (it.to_owned(), None)).collect()),
+            );
+        }
         let mut status = Status::new(counted(machines, "machine"), items);
         if let Some(problem) = self.renewal.advance(context) {
             status.troubles.push(("MachinesOverdue", problem.clone()));
@@ -126,7 +157,13 @@ impl<W: World> Controller<W> for ClusterController {
             }
         }
         let failure = notifier::advance_all(&mut self.notifiers, problems.as_ref(), context).await?;
-        status.troubles.extend(failure.map(|it| ("NotificationsFailing", it)));
+        let failures = self.heartbeats.iter_mut().filter_map(|it| it.advance(workloads.is_alive, context));
+        let message = Vec::from_iter(failures.chain(failure)).join("; ");
+        if !message.is_empty() {
+            let next = format!("infrakit describe {}", context.key().path());
+            status.troubles.push(("NotificationsFailing", Problem { message, next }));
+        }
+        status.troubles.extend(workloads.troubles);
         status.totals.extend(status.troubles.iter().flat_map(|(_, it)| ["; ", it.message.as_str()]));
         // The summary leaves these out, because they can last for the cluster's whole life.
         let spec = self.backups.as_ref().map(BackupSchedule::spec);

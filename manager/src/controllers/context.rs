@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::background::Background;
 use super::balancer_states::RecentStates;
 use super::observer::Latest;
-use super::shared::{Assessment, Shared};
+use super::shared::{Assessment, Assessments, Shared};
 use super::status::{Item, Problem, Problems, Progress, Status};
 use super::traffic::Ingresses;
 use crate::world::World;
@@ -93,7 +93,10 @@ impl GroupView {
         let progress = match status.state {
             _ if matches!(status.waits.first(), Some(Wait::NewerThanBackup { .. })) => Progress::Stalled,
             GroupProgress::Converged => Progress::Converged,
-            GroupProgress::Stalled | GroupProgress::Paused => Progress::Stalled,
+            GroupProgress::Observed if self.state.roster.ready() >= self.state.desired() => {
+                Progress::Converged
+            }
+            GroupProgress::Stalled | GroupProgress::Paused | GroupProgress::Observed => Progress::Stalled,
             _ if is_rejected => Progress::Stalled,
             _ => Progress::Converging,
         };
@@ -206,6 +209,14 @@ impl<W: World> Context<W> {
     /// `None` until this leader has computed them. A change causes no pass.
     pub(super) fn problems(&self) -> Option<Problems> {
         self.shared.assessments.problems()
+    }
+
+    pub(super) fn assessments(&self) -> &Assessments {
+        &self.shared.assessments
+    }
+
+    pub(super) fn clock(&self) -> &crate::clock::Clock {
+        &self.shared.clock
     }
 
     /// Lets a patch release of Kubernetes begin, or holds it.

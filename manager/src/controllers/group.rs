@@ -127,6 +127,8 @@ struct Reviews {
     stage: String,
     /// The stage changed in the latest review. A call that was under way may still be refused for the old stage.
     stage_is_new: bool,
+    /// The hold comes from the cluster's services, and not from a review.
+    is_held_for_service: bool,
 }
 
 /// Which one of a slot it is, and of which template.
@@ -224,6 +226,7 @@ impl<W: World> Reconciler<W> {
             self.refresh(&published, &group, now);
             self.report_lost(&group);
             let next_review = self.review(&group, now);
+            self.hold_for_stranded_service(&published.state, &group);
             let next_inspection = self.inspect_volumes(&group, now);
             if self.record_interruptions(&published.state, &group, now).await {
                 continue;

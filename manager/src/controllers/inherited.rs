@@ -45,7 +45,10 @@ impl Retagger {
         for group in state.groups.values().filter(|it| !it.inherited.is_empty()) {
             for instance in group.inherited.iter().filter(|it| it.plugin == *plugin && group.manages(it)) {
                 let Some(item) = items.get(&instance.id).filter(|it| !it.is_unreadable()) else { continue };
-                let tags = tags_of(group, instance);
+                let mut tags = tags_of(group, instance);
+                if item.tags.get(tags::ORIGIN).is_some() {
+                    tags.extend(slot_tags(group, instance));
+                }
                 // A restored group must see a rename that its backup lacks.
                 let is_unknown = |name: &str| {
                     state.group(&name.into()).is_none()
@@ -92,4 +95,15 @@ fn tags_of(group: &GroupState, instance: &InstanceRef) -> Tags {
     let known = member.and_then(|it| group.templates.get(&it.template)).filter(|it| !it.hash.is_empty());
     tags.extend(known.map(|it| (tags::CONFIG_HASH.to_owned(), it.hash.clone())));
     tags
+}
+
+/// With these, a flavor finds the node of an adopted machine after the machine is lost, as it does for one that the group has created.
+fn slot_tags(group: &GroupState, instance: &InstanceRef) -> Tags {
+    let Some((slot, member)) = group.roster.slot_of(instance).zip(group.occupied(instance)) else {
+        return Tags::new();
+    };
+    Tags::from([
+        (tags::SLOT.to_owned(), slot.to_string()),
+        (tags::GENERATION.to_owned(), member.generation.0.to_string()),
+    ])
 }

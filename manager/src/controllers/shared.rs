@@ -17,6 +17,7 @@ use super::observer::Observers;
 use super::scaling_history::{Sample, ScalingHistory};
 use super::status::{Problem, Problems, Progress, Status};
 use super::users::Users;
+use super::workload_view::WorkloadView;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::lease::Lease;
@@ -52,6 +53,9 @@ struct Latest {
     release_problem: Option<Problem>,
     /// The maintenance window is open, and its security updates and reboots have all succeeded.
     is_window_free: bool,
+    workloads: Option<Arc<WorkloadView>>,
+    /// Describes a service that has not recovered from a change of the cluster's machines.
+    stranded: Option<String>,
 }
 
 impl Latest {
@@ -208,6 +212,41 @@ impl Assessments {
 
     pub(crate) fn put_problems(&self, problems: Option<Problems>) {
         self.all().problems = problems;
+    }
+
+    /// Keeps the later of two readings.
+    pub(crate) fn put_workloads(&self, view: Arc<WorkloadView>) {
+        let mut all = self.all();
+        if all.workloads.as_ref().is_none_or(|it| it.read_at <= view.read_at) {
+            // It is freed after the lock.
+            let _before = all.workloads.replace(view);
+            drop(all);
+        }
+    }
+
+    pub(crate) fn workloads(&self) -> Option<Arc<WorkloadView>> {
+        self.all().workloads.clone()
+    }
+
+    pub(super) fn set_stranded(&self, service: Option<String>) {
+        self.all().stranded = service;
+    }
+
+    pub(super) fn stranded(&self) -> Option<String> {
+        self.all().stranded.clone()
+    }
+
+    /// The members of these groups that the latest listings show.
+    pub(crate) fn listed_members(&self, groups: &[GroupId]) -> Vec<(InstanceRef, model::Description)> {
+        let mut listed = Vec::new();
+        for assessment in groups.iter().filter_map(|it| self.of(it)) {
+            let describe =
+                |it: &InstanceRef| Some((it.clone(), assessment.observed.seen(it)?.description.unpack()));
+            listed.extend(
+                assessment.group.members().chain(assessment.group.care.preserved.keys()).filter_map(describe),
+            );
+        }
+        listed
     }
 
     pub(super) fn set_window_free(&self, is_free: bool) {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
+use api::last_backup::{LastBackup, cluster_in};
 use model::status::{GroupStatus, SlotState, status};
 use model::{LogIndex, State, Timestamp};
 use prometheus_client::encoding::text;
@@ -12,6 +13,7 @@ use raft::{Replica, Role};
 
 use crate::controllers::Assessments;
 use crate::controllers::status::{Progress, state_of};
+use crate::controllers::workload_view::name_of;
 use crate::observability::metrics::{Labels, Metrics};
 use crate::reachability::is_fresh;
 
@@ -35,6 +37,7 @@ impl Export<'_> {
             // Followers know the specs, and not the observed state.
             self.groups(&mut registry, &published.state);
             self.objects(&mut registry, &published.state);
+            self.cluster(&mut registry, &published.state);
         }
         let mut text = String::new();
         text::encode(&mut text, &registry).expect("writing to a string cannot fail");
@@ -175,6 +178,54 @@ impl Export<'_> {
             "prunes_pending",
             "Number of prunes that wait for the applied specs to serve",
             state.prunes.len() as f64,
+        );
+    }
+
+    fn cluster(&self, registry: &mut Registry, state: &State) {
+        let Some((object, _)) = cluster_in(state) else { return };
+        let conditions = Gauges::default();
+        for (name, _) in self.assessments.current_status(object).iter().flat_map(|it| &it.troubles) {
+            conditions.get_or_create(&vec![("type", (*name).to_owned())]).set(1.0);
+        }
+        registry.register(
+            "cluster_condition",
+            "1 for each condition of a cluster, such as BackupLate or ServicesShort",
+            conditions,
+        );
+        if let Some(last) = LastBackup::of(state) {
+            let age = self.now.since(Timestamp(last.at_ms)).0 as f64 / 1000.0;
+            set(
+                registry,
+                "cluster_backup_age_seconds",
+                "Seconds since a cluster's last verified backup",
+                age,
+            );
+        }
+        let Some(view) = self.assessments.workloads() else { return };
+        let age = self.now.since(view.read_at).0 as f64 / 1000.0;
+        set(
+            registry,
+            "cluster_workloads_age_seconds",
+            "Seconds since the leader last read a cluster's nodes and services",
+            age,
+        );
+        let [desired, running, disks] = std::array::from_fn(|_| Gauges::default());
+        for service in &view.services {
+            let labels = vec![("service", service.name.clone()), ("kind", service.kind.clone())];
+            desired.get_or_create(&labels).set(service.desired.into());
+            running.get_or_create(&labels).set(service.running.into());
+        }
+        for (node, disk) in view.nodes.iter().filter_map(|it| Some((it, view.disk_of(it)?))) {
+            disks
+                .get_or_create(&vec![("node", name_of(node).to_owned())])
+                .set(f64::from(disk.used_percent) / 100.0);
+        }
+        registry.register("service_desired", "Desired number of replicas of a cluster's service", desired);
+        registry.register("service_running", "Number of running replicas of a cluster's service", running);
+        registry.register(
+            "node_disk_used_ratio",
+            "Used fraction of the fullest file system of a cluster's node",
+            disks,
         );
     }
 

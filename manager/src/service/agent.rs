@@ -99,7 +99,7 @@ fn template_for(
     report: &pb::AgentReport,
     lineage: u32,
 ) -> Option<Revision> {
-    let template = group.occupied(member)?.template;
+    let template = group.occupied(member).filter(|_| !group.is_observed())?.template;
     // After a restore, the member has the backup's template, which may be older than the machine's steps and have removed keys.
     if report.lineage < lineage && template != group.target && !report.applied.is_empty() {
         return None;
@@ -149,6 +149,7 @@ impl Service {
                 patch_failure: failure(&it.patch_failure),
                 ..it
             }),
+            disk: report.disk.clone().map(|it| pb::Disk { path: name(&it.path), ..it }),
             backup: pb::BackupReport {
                 order: backup.order,
                 failure: failure(&backup.failure),
@@ -209,9 +210,11 @@ impl Service {
             if let Some(cluster) = &cluster {
                 let list = network::steps(state, cluster, template, member);
                 assignment.network = serde_json::json!(list).to_string();
-                let interval = check_interval(state, cluster, self.replica.identity().node, member);
-                assignment.backup_check_interval_ms = interval.unwrap_or_default().as_millis() as u64;
             }
+        }
+        if let Some(cluster) = cluster.as_ref().filter(|_| steps.is_some() || group.is_observed()) {
+            let interval = check_interval(state, cluster, self.replica.identity().node, member);
+            assignment.backup_check_interval_ms = interval.unwrap_or_default().as_millis() as u64;
         }
         let pb::AgentAssignment { tokens, managers, attempt, mode, network, access, .. } = &assignment;
         let digests = steps.as_ref().map(|it| (&it.digest, &it.components, &it.environment));

@@ -6,6 +6,7 @@ mod cluster_checks;
 pub(super) mod documents;
 mod effects;
 mod entry;
+mod evictions;
 mod expansion;
 pub(super) mod forecast;
 pub(super) mod groups;
@@ -28,6 +29,7 @@ mod scripts;
 mod set;
 pub(super) mod sizes;
 mod spelling;
+mod takeover;
 
 pub(super) use request::{confirmations, set_specs};
 pub(super) use set::ChangeSet;

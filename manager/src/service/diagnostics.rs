@@ -20,6 +20,7 @@ use tower::{ServiceExt, service_fn};
 
 use super::{Answered, Service};
 use crate::auth::Principal;
+use crate::monitor::Probe;
 
 #[tonic::async_trait]
 impl Diagnostics for Service {
@@ -40,6 +41,20 @@ impl Diagnostics for Service {
             }
         })
         .await
+    }
+
+    async fn metrics(&self, _: Request<pb::MetricsRequest>) -> Answered<pb::OpenMetrics> {
+        let probe = Probe::new(
+            self.replica.clone(),
+            self.assessments.clone(),
+            self.clock.clone(),
+            self.about.metrics.clone(),
+        );
+        let _permit = self.discovering.acquire().await;
+        let text = tokio::task::spawn_blocking(move || probe.metrics()).await;
+        Ok(Response::new(pb::OpenMetrics {
+            text: text.map_err(|it| Error::new(Code::Unavailable, it.to_string()))?,
+        }))
     }
 
     async fn diagnose(&self, request: Request<pb::DiagnoseRequest>) -> Answered<pb::Diagnosis> {

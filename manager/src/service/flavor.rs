@@ -146,7 +146,14 @@ impl Service {
             }
             Err(_) => vec![Finding::bad("the flavor's check timed out", "see the plugin's log")],
         };
-        findings.into_iter().chain(replacement).map(|finding| in_group(spec, finding)).collect()
+        let reported = self.reported_certificates();
+        let is_new = |finding: &Finding| !reported.iter().any(|it| finding.what.starts_with(it));
+        findings
+            .into_iter()
+            .filter(is_new)
+            .chain(replacement)
+            .map(|finding| in_group(spec, finding))
+            .collect()
     }
 }
 

@@ -117,6 +117,20 @@ impl Overviews for Service {
         Ok(Response::new(cluster::describe(self, &state, object::find(&state, &key)?).await?))
     }
 
+    async fn list_cluster_nodes(
+        &self,
+        request: Request<pb::WorkloadsRequest>,
+    ) -> Answered<pb::ClusterNodeList> {
+        Ok(Response::new(self.cluster_nodes(request.get_ref()).await?))
+    }
+
+    async fn list_cluster_services(
+        &self,
+        request: Request<pb::WorkloadsRequest>,
+    ) -> Answered<pb::ClusterServiceList> {
+        Ok(Response::new(self.cluster_services(request.get_ref()).await?))
+    }
+
     async fn search_events(&self, request: Request<pb::SearchEventsRequest>) -> Answered<pb::EventList> {
         Ok(Response::new(events::search(
             &self.replica.published().state,

@@ -46,6 +46,8 @@ const CONFIRMATION_MS = 6000;
 
 const app = document.getElementById("app");
 let session, page, drawLogin, isScheduled;
+// A dashboard that was opened without an address shows its cluster, as soon as it knows that there is one.
+let isOpening = false;
 
 function redraw() {
   if (isScheduled) return;
@@ -57,6 +59,11 @@ function redraw() {
 function draw() {
   isScheduled = false;
   if (!drawLogin && !page) return;
+  if (isOpening && page && connection.cluster.value) {
+    isOpening = false;
+    const [declared] = connection.cluster.value.clusterObjects ?? [];
+    if (declared && page.path === "") location.replace(`#/objects/cluster/${declared}`);
+  }
   update(app, drawLogin ? drawLogin() : frame());
   const prefix = connection.cluster.interrupted ? "(stale) " : connection.cluster.value?.health === "Attention" ? "(!) " : "";
   document.title = `${drawLogin ? "" : prefix}${app.querySelector("h1")?.textContent} · InfraKit`;
@@ -179,6 +186,7 @@ async function logOut() {
 
 // A login link has its secret in the fragment, which is not sent to servers or proxies.
 async function start() {
+  isOpening = !location.hash.startsWith("#/") && !location.hash.includes("to=");
   const link = new URLSearchParams(location.hash.slice(1));
   if (link.has("login") || link.has("from")) history.replaceState(null, "", `#${link.get("to") ?? "/"}`);
   const refusal = link.has("login") && (await logIn(link.get("login")).then(() => undefined, (error) => error));

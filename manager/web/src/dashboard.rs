@@ -38,6 +38,7 @@ const FILES: &[(&str, &str)] = embedded![
     "pages/overview.js",
     "pages/plan.js",
     "pages/rollout.js",
+    "pages/workloads.js",
 ];
 
 pub(crate) fn file(path: &str, managers: &dyn Fn() -> Vec<String>) -> Option<Response> {
@@ -80,6 +81,18 @@ fn policy(managers: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_imported_script_is_served() {
+        for (name, text) in FILES {
+            for import in
+                text.lines().filter(|it| it.starts_with("import ")).filter_map(|it| it.split('"').nth(1))
+            {
+                let file = import.rsplit('/').next();
+                assert!(FILES.iter().any(|it| it.0.rsplit('/').next() == file), "{name} imports {import}");
+            }
+        }
+    }
 
     #[test]
     fn the_files_stay_under_300_kb() {

@@ -144,6 +144,12 @@ impl Shared {
                 reply => break reply?,
             }
         };
+        if let Some(content_type) = route.text_type() {
+            return Ok(reply::with_bytes(
+                content_type,
+                pb::OpenMetrics::decode(reply).unwrap_or_default().text,
+            ));
+        }
         let mut response = reply::with_json(self.convert(reply, move |it| json::of_reply(route, it)).await?);
         if route.name() == "Sessions.Close" {
             response.headers_mut().extend(self.cookie.set("", 0).map(|it| (header::SET_COOKIE, it)));

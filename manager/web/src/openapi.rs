@@ -145,6 +145,9 @@ fn success(route: &Route) -> Value {
         let content = json!({"schema": {"type": "string"}, "x-data": reference(output.name())});
         return json!({"description": description, "content": {"text/event-stream": content}});
     }
+    if let Some(content_type) = route.text_type() {
+        return json!({"description": "Success.", "content": {content_type: {"schema": {"type": "string"}}}});
+    }
     let schema = if route.returns_document() { json!({}) } else { reference(output.name()) };
     json!({"description": "Success.", "content": {JSON: {"schema": schema}}})
 }

@@ -160,6 +160,12 @@ impl Route {
     pub(crate) fn returns_document(&self) -> bool {
         self.method.output().name() == "JsonDocument"
     }
+
+    /// The content type of a reply that is text instead of JSON.
+    pub(crate) fn text_type(&self) -> Option<&'static str> {
+        (self.method.output().name() == "OpenMetrics")
+            .then_some("application/openmetrics-text; version=1.0.0; charset=utf-8")
+    }
 }
 
 #[cfg(test)]

@@ -75,6 +75,8 @@ pub enum GroupProgress {
     Stalled,
     /// An operator paused the group. No action is taken until `infrakit group resume`.
     Paused,
+    /// The group belongs to an adopted cluster with `Adopted.Observe`. Its members are checked, and left as they are.
+    Observed,
     /// The spec is stored, but the group's plugins have not validated it yet.
     PendingValidation,
     /// The group's instances are being destroyed. The group is removed when none are left.
@@ -92,6 +94,7 @@ impl GroupProgress {
             GroupProgress::RollingOut => "RollingOut",
             GroupProgress::Stalled => "Stalled",
             GroupProgress::Paused => "Paused",
+            GroupProgress::Observed => "Observed",
             GroupProgress::PendingValidation => "PendingValidation",
             GroupProgress::Destroying => "Destroying",
             GroupProgress::Releasing => "Releasing",
@@ -106,6 +109,7 @@ fn shown_lifecycle(group: &GroupState) -> Lifecycle {
 
 fn progress(group: &GroupState, converged: bool, stalled: bool) -> GroupProgress {
     match (shown_lifecycle(group), group.phase) {
+        _ if group.is_observed() => GroupProgress::Observed,
         _ if group.paused.is_some() => GroupProgress::Paused,
         (Lifecycle::PendingValidation, _) => GroupProgress::PendingValidation,
         (Lifecycle::Destroying, _) => GroupProgress::Destroying,
@@ -275,7 +279,8 @@ pub fn status(
             && group.care.marks.values().any(|it| it.asked.is_some())
     };
     let converged = group.lifecycle == Lifecycle::Managed
-        && matches!(group.phase, Phase::Succeeded { at } | Phase::RolledBack { at } if at == group.target)
+        // No rollout of an observed group begins or ends.
+&& (group.is_observed() || matches!(group.phase, Phase::Succeeded { at } | Phase::RolledBack { at } if at == group.target))
         // A member that an operator has drained is in its desired state.
         && (running, ready + drained, updated) == (desired, desired, desired)
         && group.intents.is_empty()
@@ -346,7 +351,7 @@ fn conditions(
     };
     let since = sick.iter().filter_map(|it| it.since).min();
     all.push(Condition { kind: ConditionType::Healthy, status, reason, since });
-    if let Some(Paused { since, by }) = &group.paused {
+    if let Some(Paused { since, by }) = group.paused.as_ref().filter(|_| !group.is_observed()) {
         let reason = Reason::Paused { by: by.to_string() };
         let (kind, since) = (ConditionType::Paused, Some(*since));
         all.push(Condition { kind, status: Some(true), reason, since });
@@ -446,6 +451,7 @@ fn summary(
         Lifecycle::Releasing => {
             format!("being released: waiting for {} to finish", counted(group.intents.len(), "plugin call"))
         }
+        Lifecycle::Managed if group.is_observed() => format!("only observed: {ready}/{desired} ready"),
         Lifecycle::Managed if group.paused.is_some() => format!("paused: {ready}/{desired} ready"),
         Lifecycle::Managed if converged => format!("{ready}/{desired} ready at revision {}", group.revision),
         Lifecycle::Managed if unconfirmed > 0 && ready == 0 => {

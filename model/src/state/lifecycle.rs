@@ -164,6 +164,9 @@ impl State {
         let Some(group) = self.groups.get_mut(&id) else {
             return Answer::Refused(Refusal::NotFound { group: id });
         };
+        if let Err(refusal) = group.check_unobserved(verb) {
+            return Answer::Refused(refusal);
+        }
         if let Some(instance) = group.kept_from(verb) {
             return Answer::Refused(Refusal::Stays { group: id, instance: instance.id.clone() });
         }

@@ -62,6 +62,9 @@ impl State {
         }
         groups.iter().try_for_each(|it| self.check_group_relations(&it.spec))?;
         let answer = accepted(self.declare(context, groups))?;
+        for cluster in objects.iter().filter(|it| is_cluster(&it.spec.key)) {
+            self.follow_observation(context, &cluster.spec);
+        }
         if let Some(prune) = prune {
             let groups = groups.iter().filter_map(|it| it.spec.as_group()).map(|it| ObjectKey::group(&it.id));
             let applied = objects.iter().map(|it| it.spec.key.clone()).chain(groups).collect();

@@ -75,6 +75,10 @@ impl State {
                 group.inherited.remove(&instance);
             }
             group.forget_marks();
+            // The restore's file does not observe, and applying it would resume the group.
+            if group.is_observed() {
+                group.paused = None;
+            }
             if !is_needed {
                 group.paused.get_or_insert(paused.clone());
             }

@@ -7,13 +7,25 @@ mod provider;
 pub use blueprints::{BLUEPRINTS, GENERIC, UNSUITABLE, blueprint_of, unsupported_fields, variables_of};
 pub use kinds::{KINDS, SCHEMAS, aliases, credential_variables, kind};
 #[cfg(feature = "kubernetes")]
-pub use kubernetes::{etcd_snapshot, new_keys as new_kubernetes_keys};
+pub use kubernetes::{
+    adopted_secrets as adopted_kubernetes_secrets, etcd_snapshot, new_keys as new_kubernetes_keys,
+};
 pub use provider::{cluster_provider, plugin};
 
 /// Stands in for the function of the Kubernetes flavor.
 #[cfg(not(feature = "kubernetes"))]
 pub fn new_kubernetes_keys(_: &str, _: u32) -> Result<Vec<(String, String)>, spi::Error> {
     Err(spi::Error::internal("this program was built without the feature `kubernetes`"))
+}
+
+/// Stands in for the function of the Kubernetes flavor.
+#[cfg(not(feature = "kubernetes"))]
+pub fn adopted_kubernetes_secrets(
+    _: &types::Opaque,
+    _: Vec<std::net::IpAddr>,
+    _: &dyn Fn(&str) -> String,
+) -> Result<Vec<(String, String)>, spi::Error> {
+    new_kubernetes_keys("", 0)
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::finding::Finding;
+
 /// Amounts by the name of the resource. Any other name than those below is a count, such as `nvidia.com/gpu`.
 pub type Amounts = BTreeMap<String, u64>;
 /// The labels of a node.
@@ -21,7 +23,7 @@ pub const STORAGE: &str = "ephemeral-storage";
 /// The number of workloads, where the orchestrator limits it. Each workload then requests 1.
 pub const PODS: &str = "pods";
 
-/// The result of `Flavor.Workloads`. All its fields are required, so that an empty reply is not read as an idle cluster.
+/// The result of `Flavor.Workloads`. The first three fields are required, so that an empty reply is not read as an idle cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Snapshot {
@@ -31,6 +33,71 @@ pub struct Snapshot {
     pub nodes: Vec<Node>,
     /// The workloads that wait for a node.
     pub pending: Vec<Workload>,
+    /// Everything that is meant to keep running. `None` if the flavor does not report services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub services: Option<Vec<Service>>,
+    /// The orchestrator's certificates that expire soon.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expiring: Vec<Finding>,
+}
+
+/// A Swarm service, or a Deployment, StatefulSet or DaemonSet.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Service {
+    /// As the orchestrator's users write it.
+    pub name: String,
+    /// Such as `replicated` or `Deployment`.
+    pub kind: String,
+    /// Without the copies of a daemon that belong to nodes which are down.
+    pub desired: u32,
+    /// The replicas that run, and are ready.
+    pub running: u32,
+    /// Those of `running` that started within [`MIN_UPTIME`].
+    pub starting: u32,
+    /// The image of its first container.
+    pub image: String,
+    /// The orchestrator's reason why a replica does not run, if it has one.
+    pub problem: String,
+    /// The orchestrator's command that shows more.
+    pub command: String,
+    /// In milliseconds since the Unix epoch.
+    pub created_ms: u64,
+}
+
+/// How long a replica must have run, so that a program that crashes at its start is noticed.
+pub const MIN_UPTIME: std::time::Duration = std::time::Duration::from_secs(3);
+
+impl Service {
+    /// Whether a replica is missing now.
+    pub fn is_short(&self) -> bool {
+        self.running < self.desired
+    }
+
+    /// Whether all replicas run, and none has only just started.
+    pub fn is_steady(&self) -> bool {
+        self.running.saturating_sub(self.starting) >= self.desired
+    }
+}
+
+/// What people want to know about a node. It does not affect placement.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct NodeFacts {
+    /// The name that the orchestrator's commands show.
+    pub name: String,
+    /// The address at which the other nodes reach it.
+    pub address: String,
+    /// `Ready`, `Down` or `Unknown`.
+    pub state: String,
+    /// `Active`, or the orchestrator's word for a node that takes no workloads.
+    pub availability: String,
+    /// Whether it leads the orchestrator's managers.
+    pub is_leader: bool,
+    /// The version of Docker or of the kubelet.
+    pub version: String,
+    /// The labels that users have set, as they wrote them.
+    pub labels: Labels,
 }
 
 /// A node of an orchestrator.
@@ -55,6 +122,9 @@ pub struct Node {
     pub capacity: Amounts,
     /// The workloads that are assigned to it and have not ended.
     pub workloads: Vec<Workload>,
+    /// `None` in a template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub facts: Option<NodeFacts>,
 }
 
 /// A Swarm task or a Kubernetes pod.
@@ -75,6 +145,12 @@ pub struct Workload {
     pub daemon: bool,
     /// Why it must not be moved to another node. Empty if it may.
     pub pinned: String,
+    /// The name of its [`Service`], if it has one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub service: String,
+    /// The disruption budget that forbids its eviction now, if any.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub blocked_by: String,
 }
 
 /// A condition on one label of a node.

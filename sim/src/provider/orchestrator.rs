@@ -26,6 +26,6 @@ impl Orchestrator {
             ..template.clone()
         }));
         let pending = workloads.collect();
-        Snapshot { template, nodes, pending }
+        Snapshot { template, nodes, pending, ..Snapshot::default() }
     }
 }

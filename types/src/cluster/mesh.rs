@@ -66,7 +66,8 @@ impl Cluster {
 
     /// Whether a new cluster with this file gets the mesh.
     pub fn wants_mesh(&self) -> bool {
-        self.provider.mesh.unwrap_or_else(|| self.mesh_hosts().iter().any(MeshHost::is_public))
+        self.adopted.is_none()
+            && self.provider.mesh.unwrap_or_else(|| self.mesh_hosts().iter().any(MeshHost::is_public))
     }
 }
 

@@ -86,7 +86,8 @@ pub(crate) async fn wait_for(
                         if let Some(ended) = ended(client, name, &group, revision).await {
                             return Err(ended);
                         }
-                        let there = group.converged && group.revision >= revision;
+                        let there =
+                            (group.converged || group.state == "Observed") && group.revision >= revision;
                         let failed = group.waits.iter().find(|it| it.reason == "SlotBackoff");
                         last_error = failed.map(|it| it.message.clone()).or(last_error.take());
                         last = Some(group);

@@ -21,6 +21,15 @@ pub(crate) async fn until_converged(
             Err(Failure::new(format!("{name} is paused, so it cannot converge"))
                 .remedy(format!("the change is stored; run `infrakit resume {name}` to apply it")))
         }
+        Some(it)
+            if it.state == "Stalled"
+                && name.starts_with("cluster/")
+                && it.summary.starts_with("services: ") =>
+        {
+            Err(Failure::new(format!("{name}: {}", it.summary.trim_start_matches("services: "))).remedy(
+                "repair the service or scale it down; `infrakit get services` lists all that run short",
+            ))
+        }
         Some(it) => Ok(it.state == "Converged" && it.revision >= revision),
         None => Err(Failure::new(format!("{name} was deleted before it converged")).exit(report::NOT_FOUND)),
     })

@@ -8,6 +8,7 @@ use std::time::Duration;
 use blueprint::{Blueprint, Features};
 use builtin::{GENERIC, blueprint_of};
 use clap::{Args, ValueEnum};
+use cluster_ops::adoption;
 use cluster_ops::spec::declared::Declared;
 use cluster_ops::spec::offers::Offers;
 use cluster_ops::spec::settings::options_in_environment;
@@ -32,9 +33,15 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct InitArgs {
     /// The file to write, or `-` for standard output
     file: PathBuf,
-    /// The plugin that creates the machines
-    #[arg(long, value_parser = Vec::from_iter(builtin::BLUEPRINTS.iter().map(|it| it.0).chain(GENERIC)))]
-    provider: String,
+    /// Describe the running Swarm or kubeadm cluster that has this control-plane host, for `cluster adopt`
+    #[arg(long, value_name = "ssh://USER@HOST", conflicts_with_all = ["flavor", "from"])]
+    from_cluster: Option<String>,
+    /// With --from-cluster on AWS: the region of the machines [default: that of your AWS configuration]
+    #[arg(long, requires = "from_cluster")]
+    location: Option<String>,
+    /// The plugin that creates the machines [default with --from-cluster: ssh]
+    #[arg(long, required_unless_present = "from_cluster", value_parser = Vec::from_iter(builtin::BLUEPRINTS.iter().map(|it| it.0).chain(GENERIC)))]
+    provider: Option<String>,
     /// The orchestrator
     #[arg(long, value_enum, default_value_t = Flavor::Kubernetes)]
     flavor: Flavor,
@@ -79,7 +86,11 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
     };
     check_name(&name).map_err(invalid)?;
     check_target(&args.file, args.force)?;
-    let blueprint = blueprint_of(&args.provider).map_err(Failure::usage)?;
+    let provider = args.provider.clone().unwrap_or_else(|| "ssh".to_owned());
+    if let Some(url) = args.from_cluster.clone() {
+        return from_cluster(args, &name, &url, &provider, global).await;
+    }
+    let blueprint = blueprint_of(&provider).map_err(Failure::usage)?;
     let has = blueprint.features();
     if has.limits_sources() && args.from.is_empty() {
         match own_address(&args.address_service).await {
@@ -92,24 +103,41 @@ pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failu
         }
     } else if !has.limits_sources() && !args.from.is_empty() {
         return Err(Failure::usage(format!(
-            "--from: InfraKit creates no firewall on `{}`; omit --from",
-            args.provider
+            "--from: InfraKit creates no firewall on `{provider}`; omit --from"
         )));
     }
-    if args.backups.is_none() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
-        offer_bucket(&mut args);
-    }
-    let text = text(&name, &args, has, &types_in_stock(&args.provider, blueprint).await);
-    Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], Yaml::Unsaid)?;
-    write_target(
-        &args.file,
-        &text,
-        &format!(
-            "review it, and run `infrakit cluster create {}`",
-            crate::report::argument(args.file.display())
-        ),
-        global,
-    )
+    offer_bucket(&mut args);
+    let text = text(&name, &provider, &args, has, &types_in_stock(&provider, blueprint).await);
+    write(&args, &text, "create", global)
+}
+
+async fn from_cluster(
+    mut args: InitArgs,
+    name: &str,
+    url: &str,
+    provider: &str,
+    global: &Global,
+) -> Result<(), Failure> {
+    let managers_key = &args.file.with_file_name(format!("{name}.key"));
+    let ssh_key = args.ssh_key.clone();
+    let options = adoption::init::Options {
+        name,
+        url,
+        provider,
+        location: args.location.as_deref(),
+        ssh_key,
+        managers_key,
+    };
+    let text = Box::pin(adoption::init::run(&options, |it| key_path(Some(it)))).await?;
+    offer_bucket(&mut args);
+    write(&args, &format!("{text}  {}\n", backups_line(&args)), "adopt", global)
+}
+
+/// `next` is the command that takes the file.
+fn write(args: &InitArgs, text: &str, next: &str, global: &Global) -> Result<(), Failure> {
+    Declared::in_texts(&[(args.file.display().to_string(), text.into())], Yaml::Unsaid)?;
+    let file = crate::report::argument(args.file.display());
+    write_target(&args.file, text, &format!("review it, and run `infrakit cluster {next} {file}`"), global)
 }
 
 /// The cheapest suitable types, if there is a credential to ask the provider with.
@@ -137,6 +165,9 @@ fn ask(question: &str) -> Option<String> {
 }
 
 fn offer_bucket(args: &mut InitArgs) {
+    if args.backups.is_some() || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+        return;
+    }
     crate::report::note("without a bucket, the cluster's backups are lost with its control-plane machines");
     args.backups = ask("Bucket for backups, such as s3://BUCKET/prod (Enter to skip)");
     if args.backups.as_ref().is_some_and(|it| it.starts_with("s3://")) {
@@ -186,8 +217,7 @@ fn key_path(given: Option<&PathBuf>) -> String {
     path.strip_prefix(&home).map_or_else(|_| path.display().to_string(), |it| format!("~/{}", it.display()))
 }
 
-fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> String {
-    let plugin = &args.provider;
+fn text(name: &str, plugin: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> String {
     let orchestrator = match args.flavor {
         Flavor::Kubernetes => format!("Kubernetes: {{Version: \"{}\"}}", VERSIONS.newest().name),
         Flavor::Swarm => "Swarm: {}".to_owned(),
@@ -208,7 +238,7 @@ fn text(name: &str, args: &InitArgs, has: Features, in_stock: &[String]) -> Stri
     } else {
         let (options, mut properties) = example_properties(plugin);
         // These starters have machines that kubeadm refuses.
-        let larger = match plugin.as_str() {
+        let larger = match plugin {
             "digitalocean" => json!({"size": in_stock.first().map_or("s-2vcpu-4gb", String::as_str)}),
             "ionos" => json!({"Cores": 2}),
             "sakuracloud" => json!({"Core": 2, "Memory": 4}),

@@ -183,6 +183,9 @@ pub(crate) struct DeleteArgs {
     /// Delete a cluster whose managers do not answer, although it is protected or may be
     #[arg(long)]
     ignore_protection: bool,
+    /// The adopted or released machines to destroy, by ID or by the name of the host, separated by commas
+    #[arg(long, value_delimiter = ',', value_name = "MACHINE")]
+    destroy: Vec<String>,
     /// Only list what would be deleted
     #[arg(long)]
     dry_run: bool,
@@ -197,6 +200,7 @@ pub(crate) struct DeleteArgs {
 pub(super) async fn delete(args: DeleteArgs, global: &Global) -> Result<(), Failure> {
     let options = delete::Options {
         delete_data: args.delete_data,
+        destroy: args.destroy,
         ignore_protection: args.ignore_protection,
         dry_run: args.dry_run,
         yes: args.yes,

@@ -80,7 +80,10 @@ pub async fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Fa
     let remote = logins.remote(machine, None)?;
     // Docker's client does not use sudo. The group gives a user with sudo no further rights.
     if !["root", ADMIN_USER].contains(&remote.login.user.as_str()) {
-        remote.run(&format!("gpasswd -a {} docker", shell_quote(&remote.login.user))).await?;
+        let user = shell_quote(&remote.login.user);
+        remote
+            .run(&format!("id -nG {user} | tr ' ' '\\n' | grep -qx docker || gpasswd -a {user} docker"))
+            .await?;
     }
     write_privately(&path, &text)
 }
@@ -130,6 +133,31 @@ pub fn add(cluster: &str) -> Result<String, Failure> {
         "Endpoints": {"docker": {"Host": format!("ssh://{alias}"), "SkipTLSVerify": false}},
     });
     write_privately(&file(&name), meta.to_string()).map(|()| name)
+}
+
+/// Makes the context independent of InfraKit, and binds it to one machine. Without a context, it adds one if `is_wanted`.
+/// Returns the context's name.
+pub(crate) async fn detach(
+    mut logins: Logins<'_>,
+    machine: &Description,
+    is_wanted: bool,
+) -> Result<Option<String>, Failure> {
+    let cluster = logins.name;
+    if is_wanted {
+        select(&logins, machine).await?;
+        add(cluster)?;
+    }
+    let Some((name, directory)) = find(cluster)? else { return Ok(None) };
+    select(&logins, machine).await?;
+    // That directory has only public halves of the keys in an agent, and is about to be removed.
+    let own = home::directory(cluster)?;
+    logins.identities.retain(|it| !it.starts_with(&own));
+    let alias = alias(cluster).replace(".infrakit", ".swarm");
+    let path = home::in_home(&format!(".ssh/{alias}.conf"))?;
+    write_privately(&path, logins.config(&alias, machine, None)? + "Match all\n")?;
+    set_line(&home::in_home(SSH_CONFIG)?, &format!("Include {}\n", pattern_of(&path)?), true)?;
+    let meta = json!({"Name": name, "Metadata": {}, "Endpoints": {"docker": {"Host": format!("ssh://{alias}"), "SkipTLSVerify": false}}});
+    write_privately(&directory.join("meta.json"), meta.to_string()).map(|()| Some(name))
 }
 
 pub fn remove(cluster: &str) -> Result<(), Failure> {

@@ -174,7 +174,7 @@ fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-pub(super) fn in_home(path: &str) -> Result<PathBuf, Failure> {
+pub(crate) fn in_home(path: &str) -> Result<PathBuf, Failure> {
     let home = std::env::home_dir()
         .ok_or_else(|| Failure::new("cannot find your home directory").remedy("set HOME"))?;
     Ok(home.join(path))

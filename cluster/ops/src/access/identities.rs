@@ -179,7 +179,7 @@ fn public_files_in_home(keys: &[PublicKey]) -> Vec<PathBuf> {
 }
 
 /// Asks ssh-keygen, which refuses what ssh refuses.
-fn public_half(private: &Path) -> Result<PublicKey, String> {
+pub(crate) fn public_half(private: &Path) -> Result<PublicKey, String> {
     let line = output(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(private))?;
     PublicKey::parse(&line).map_err(|it| format!("the public half of {} {it}", private.display()))
 }

@@ -123,8 +123,7 @@ impl Kubeconfigs {
 
     /// The file and the name of this cluster's entries.
     fn own(&self) -> Option<(&Kubeconfig, String)> {
-        let is_own =
-            |it: &&Value| ["args", "env"].iter().all(|key| it["user"]["exec"][key] == self.exec[key]);
+        let is_own = |it: &&Value| self.is_own_user(it);
         let name = |config| Some(entries(config, "users").find(is_own)?["name"].as_str()?.to_owned());
         self.files.iter().find_map(|file| Some((file, name(&file.config)?)))
     }
@@ -159,6 +158,29 @@ impl Kubeconfigs {
     pub fn save(self, cluster: &str, server: &str, authority: &Value) -> Result<Option<String>, Failure> {
         let Addition { config, context } = self.addition(cluster, server, authority);
         self.target().write(&config).map(|()| context)
+    }
+
+    /// Like [`Self::save`], but the entries get the credential `user`, and are no longer the cluster's own.
+    pub(crate) fn detach(
+        self,
+        cluster: &str,
+        server: &str,
+        authority: &Value,
+        user: &Value,
+    ) -> Result<Option<String>, Failure> {
+        let Addition { mut config, context } = self.addition(cluster, server, authority);
+        let name = entries(&config, "users").find(|it| self.is_own_user(it)).map(|it| it["name"].clone());
+        // An edit removes whole entries, but no keys.
+        retain(&mut config, "users", |it| !self.is_own_user(it), None);
+        let file = self.target();
+        let between =
+            Kubeconfig { path: file.path.clone(), text: file.text_with(&config)?, config: config.clone() };
+        retain(&mut config, "users", |_| true, Some(json!({"name": name, "user": user})));
+        between.write(&config).map(|()| context)
+    }
+
+    fn is_own_user(&self, entry: &Value) -> bool {
+        ["args", "env"].iter().all(|key| entry["user"]["exec"][key] == self.exec[key])
     }
 
     fn addition(&self, cluster: &str, server: &str, authority: &Value) -> Addition {
@@ -292,6 +314,25 @@ unknown: *shared
         let utf16 = Vec::from_iter(format!("\u{feff}{BLOCK}").encode_utf16().flat_map(u16::to_le_bytes));
         assert_eq!(round_trip(utf16)[1], BLOCK);
         assert_eq!(round_trip(BLOCK.replace('\n', "\r"))[1], BLOCK);
+    }
+
+    #[test]
+    fn detached_entries_have_their_own_credential_and_outlive_a_logout() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("config");
+        let open = || Kubeconfigs::of(vec![path.clone()], "prod").unwrap();
+        let user = json!({"client-key-data": "KEY"});
+        for is_logged_in in [true, false] {
+            std::fs::write(&path, BLOCK).unwrap();
+            if is_logged_in {
+                open().save("prod", "b:1", &json!("CA")).unwrap();
+            }
+            assert_eq!(open().detach("prod", "b:1", &json!("CA"), &user).unwrap().unwrap(), "prod");
+            open().remove().unwrap();
+            let config = read(&path).unwrap();
+            assert_eq!(config["users"][1], json!({"name": "prod", "user": user}));
+            assert_eq!(config["contexts"][1]["context"]["user"], "prod");
+        }
     }
 
     #[test]

@@ -80,7 +80,9 @@ impl Logins<'_> {
             || Failure::new(format!("cannot reach `{}`", machine.id)).cause("it has no address yet");
         let address = address.ok_or_else(|| unknown().exit(exit::UNREACHABLE))?;
         let jump = through.map(|it| self.login(it, None).map(Box::new)).transpose()?;
-        Ok(SshLogin { address, port: 22, user: ADMIN_USER.to_owned(), host_key: None, jump })
+        let adopted = self.cluster.adopted_machine(machine.id.as_str());
+        let user = adopted.map_or(ADMIN_USER, |it| &it.user).to_owned();
+        Ok(SshLogin { address, port: 22, user, host_key: adopted.map(|it| it.host_key.clone()), jump })
     }
 
     fn host_keys(&self, machine: &Description) -> Result<HostKeys, Failure> {
@@ -92,6 +94,7 @@ impl Logins<'_> {
     /// Whether any host key is known for the machine.
     pub fn knows_host_key(&self, machine: &Description) -> bool {
         self.blueprint.login(self.cluster, machine).is_some_and(|it| it.host_key.is_some())
+            || self.cluster.adopted_machine(machine.id.as_str()).is_some()
             || self.host_keys(machine).is_ok_and(|it| !it.accepted.is_empty())
     }
 
@@ -284,7 +287,7 @@ impl Remote {
         let cause = Some(last_lines(messages)).filter(|it| !it.is_empty());
         let remedy = match self.login.host_key {
             Some(_) => {
-                "check the host, its entry in Provider.Hosts, and what ~/.ssh/config sets for all hosts"
+                "check the host, its entry in the cluster's file, and what ~/.ssh/config sets for all hosts"
             }
             None if cause.as_ref().is_some_and(|it| it.contains(host_keys::REFUSAL)) => {
                 "compare the fingerprint with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the machine's console; if they differ, another server has answered"

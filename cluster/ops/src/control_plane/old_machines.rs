@@ -217,6 +217,37 @@ pub(crate) async fn remove(
     fencing::tear_down(file, account, &destroyed, selects, until, steps).await
 }
 
+/// Refuses to end machines that InfraKit does not manage, or that the cluster cannot do without.
+pub(crate) fn check_are_replaceable(file: &ClusterFile, machines: &[OldMachine]) -> Result<(), Failure> {
+    let refuse = |what: String, remedy: &str| {
+        Err(Failure::new(what).remedy(format!("{remedy}; nothing was changed")).exit(exit::REFUSED))
+    };
+    if file.cluster.is_observed() {
+        return refuse(
+            "this replaces control-plane machines, which InfraKit does not do while it only observes"
+                .to_owned(),
+            "set Adopted.Observe to false",
+        );
+    }
+    let endpoint = file.cluster.control_plane.flavor["Endpoint"].as_str().and_then(|it| it.rsplit_once(':'));
+    for OldMachine { instance, .. } in machines {
+        if instance.tags.get(tags::ORIGIN).is_some_and(|it| it == tags::RELEASED) {
+            return refuse(
+                format!("the machine `{}` belongs to a cluster that was released", instance.id),
+                "use the orchestrator's own tools",
+            );
+        }
+        if endpoint.is_some_and(|(host, _)| spi::Location::of(instance).addresses.iter().any(|it| it == host))
+        {
+            return refuse(
+                format!("all nodes reach the API at the address of the machine `{}`", instance.id),
+                "run `infrakit cluster recover` with that machine as the survivor",
+            );
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

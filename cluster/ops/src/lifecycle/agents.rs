@@ -39,7 +39,11 @@ pub(super) async fn install_all(
     }
     let install_or_explain = async |(group, machine): &(String, Description)| {
         let through = (*group != file.control_plane()).then_some(jump_host);
-        let installed = async { install(&logins.remote(machine, through)?, client, group, machine).await };
+        let installed = async {
+            let remote = logins.remote(machine, through)?;
+            upload_program(&remote).await?;
+            enroll(&remote, client, group, machine).await
+        };
         installed.await.err().map(|failure| format!("{}: {}: {}", machine.id, failure.what, failure.cause))
     };
     let results = stream::iter(&targets).map(install_or_explain).buffered(MAX_CONCURRENT_UPLOADS);
@@ -55,12 +59,8 @@ pub(super) async fn install_all(
     Ok(())
 }
 
-async fn install(
-    remote: &Remote,
-    client: &Client,
-    group: &str,
-    machine: &Description,
-) -> Result<(), Failure> {
+/// Gives the agent this release's program, unless it has that already. Returns the machine's architecture.
+pub(crate) async fn upload_program(remote: &Remote) -> Result<Architecture, Failure> {
     let own_program = format!("{STATE_DIR}/infrakit");
     let probe = format!(
         "uname -m; [ ! -e {STATE_DIR}/finished ] || echo finished; sha256sum {own_program} {PROGRAM} 2>/dev/null || :"
@@ -70,20 +70,30 @@ async fn install(
         return Err(Failure::new("its boot has not finished").cause("see `infrakit why`"));
     }
     let architecture = probe.lines().find_map(Architecture::named);
-    let program =
-        read_program(architecture.ok_or_else(|| Failure::new("its CPU architecture is not supported"))?)?;
+    let architecture = architecture.ok_or_else(|| Failure::new("its CPU architecture is not supported"))?;
+    let program = read_program(architecture)?;
     let digest = HEXLOWER.encode(&Sha256::digest(&program));
     let has_program = |path: &str| probe.lines().any(|line| line == format!("{digest}  {path}"));
-    let mut script = format!(
-        "set -eu\nexport INFRAKIT_BOOT_DIR={STATE_DIR}\nsystemctl stop infrakit-agent 2>/dev/null || :\n"
-    );
     if has_program(PROGRAM) && !has_program(&own_program) {
-        script += &format!("ln -sf {PROGRAM} {own_program}\n");
+        remote.run(&format!("ln -sf {PROGRAM} {own_program}")).await?;
     } else if !has_program(&own_program) {
         remote.upload(program, &own_program).await?;
     }
+    Ok(architecture)
+}
+
+/// Gives the agent a new credential, and restarts it. Call [`upload_program`] first.
+pub(crate) async fn enroll(
+    remote: &Remote,
+    client: &Client,
+    group: &str,
+    machine: &Description,
+) -> Result<(), Failure> {
     let request = pb::EnrollAgentRequest { group: group.to_owned(), instance: machine.id.to_string() };
     let enrolled = client.call(async |it| it.agents().enroll(request.clone()).await).await?;
+    let mut script = format!(
+        "set -eu\nexport INFRAKIT_BOOT_DIR={STATE_DIR}\nsystemctl stop infrakit-agent 2>/dev/null || :\n"
+    );
     script += &format!("echo {} >{STATE_DIR}/{MANAGERS}\n", shell_quote(&enrolled.managers.join(" ")));
     script += &install_command(&AgentCredential { subject: enrolled.subject, tokens: enrolled.tokens });
     remote.run(&script).await.map(drop)

@@ -33,7 +33,11 @@ pub(crate) async fn run(
     } else {
         docker::check()?;
     }
-    if let Some(bad) = account.problems().await.map_err(|it| file.refused(it))?.into_iter().next() {
+    // Before their adoption, hosts are not free, and do not accept the managers' key.
+    let is_usable = file.cluster.adopted.is_none() || !file.blueprint.features().hosts;
+    if is_usable
+        && let Some(bad) = account.problems().await.map_err(|it| file.refused(it))?.into_iter().next()
+    {
         let failure = Failure::new(format!("cannot use the provider `{}`", file.kind()));
         return Err(failure.cause(bad.what).remedy(format!("{}; nothing was changed", bad.remedy)));
     }

@@ -32,6 +32,11 @@ pub async fn run(mut file: ClusterFile, options: &Options) -> Result<String, Fai
     assets.retain(|it| !it.holds_data && !record.has_abandoned(it.owner()));
     session::check_account(&file, &record, &assets).await?;
     let start = Start::of(&file, &record, &assets)?;
+    if start != Start::Continue && file.cluster.adopted.is_some() {
+        return Err(file
+            .invalid("Adopted: this file describes a cluster that exists")
+            .remedy(format!("run `infrakit cluster adopt {}`; nothing was changed", file.argument())));
+    }
     let mut declared = None;
     if start != Start::Continue || record.phase == StoredPhase::Creating {
         let checked = checks::run(&mut file, &account, Default::default()).await?;

@@ -25,6 +25,8 @@ use crate::{exit, wording};
 pub struct Options {
     pub delete_data: bool,
     pub ignore_protection: bool,
+    /// The adopted and released machines that may be destroyed.
+    pub destroy: Vec<String>,
     pub dry_run: bool,
     pub yes: bool,
     pub timeout: Duration,
@@ -101,6 +103,7 @@ async fn delete(
             || !has_namesake && (it.owner().is_empty() || account.owners.contains(it.owner()))
     };
     let (mut assets, mut namesake): (Vec<_>, Vec<_>) = account.list().await?.into_iter().partition(is_meant);
+    check_origins(file, &assets, &options.destroy)?;
     let control_plane = account.control_plane_in(&assets);
     let managers = ManagersView::ask(file, &record, &control_plane).await;
     let verdict = protection::judge(file, &account, managers.as_ref(), Scope::Everything, is_meant).await?;
@@ -197,6 +200,20 @@ async fn delete(
         false => format!("{result}; these remain:\n  {}", remaining.join("\n  ")),
     };
     Ok(Outcome::Deleted(Deleted { name: name.clone(), existed: exists, remaining, bucket, summary }))
+}
+
+/// InfraKit has not created these machines, or has given them up, so each needs its own consent.
+fn check_origins(file: &ClusterFile, assets: &[Asset], named: &[String]) -> Result<(), Failure> {
+    let foreign = assets.iter().filter(|it| !it.tag(tags::ORIGIN).is_empty());
+    // The ID of a host begins with its name.
+    let names = Vec::from_iter(foreign.filter_map(|it| it.instance.id.as_str().split('@').next()));
+    let unnamed = Vec::from_iter(names.iter().copied().filter(|name| !named.iter().any(|it| it == name)));
+    if unnamed.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!("cluster `{}` has machines that were adopted or released: {}", file.name, unnamed.join(", ")))
+        .remedy(format!("to remove only InfraKit, run `infrakit cluster release {}`; to destroy them with their data, name each with --destroy; nothing was changed", file.argument()))
+        .exit(exit::REFUSED))
 }
 
 fn is_reset(asset: &Asset) -> bool {

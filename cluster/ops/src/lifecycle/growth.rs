@@ -18,6 +18,7 @@ use crate::spec::file::ClusterFile;
 /// A larger group shows only its totals and its failures.
 const MAX_SHOWN_MEMBERS: u64 = 20;
 pub(crate) const TEST_IMAGE: &str = "busybox:1.37";
+pub(crate) const STRANDED_REMEDY: &str = "do not repeat this command; repair the service, or scale it down; `infrakit get services` lists all that run short";
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 pub(crate) async fn follow(
@@ -77,6 +78,34 @@ pub(crate) async fn follow(
     Err(Failure::new(format!("timed out waiting for the machines; {}", growth.text))
         .cause(growth.waits)
         .exit(exit::DEADLINE))
+}
+
+/// Waits until every service that ran before the machines changed runs again.
+pub(crate) async fn await_services(
+    client: &Client,
+    file: &ClusterFile,
+    until: Instant,
+    steps: &mut Steps,
+) -> Result<(), Failure> {
+    loop {
+        let cluster = reads::object(client, &file.apply_set(), false).await?;
+        let open = cluster.items.iter().find(|it| it.name == "services");
+        // A new leader has no items at first.
+        if open.is_none() && !cluster.items.is_empty() {
+            return Ok(());
+        }
+        let why = open.map_or("", |it| it.message.as_str());
+        if open.is_some_and(|it| it.state == "Stalled") || Instant::now() > until {
+            return Err(Failure::new(format!(
+                "the machines of cluster `{}` are back, but not all of its services",
+                file.name
+            ))
+            .cause(why)
+            .remedy(STRANDED_REMEDY));
+        }
+        steps.explains("waiting for the services", why);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 fn is_held_by_volumes(group: &pb::Group, control_plane: &str) -> bool {

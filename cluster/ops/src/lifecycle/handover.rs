@@ -204,7 +204,12 @@ impl Seed {
     }
 
     pub(crate) fn check_address(&self) -> Result<(), Failure> {
-        let Ok(address) = self.address().parse::<Ipv4Addr>() else { return Ok(()) };
+        // An adopted cluster has run with its ranges.
+        let Some(address) =
+            self.address().parse::<Ipv4Addr>().ok().filter(|_| self.file.cluster.adopted.is_none())
+        else {
+            return Ok(());
+        };
         match self.file.cluster.orchestrator.ranges().into_iter().find(|(_, it)| it.contains(&address)) {
             Some((field, range)) => Err(Failure::new(format!(
                 "{field} ({range}) contains the first machine's address, {address}"

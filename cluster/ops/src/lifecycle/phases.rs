@@ -44,6 +44,7 @@ pub(crate) const RESTORE: &[Phase<Run>] = &[
     completion::SAVE_ACCESS,
     completion::TEST,
     completion::BACK_UP,
+    completion::AWAIT_SERVICES,
 ];
 
 pub(crate) const RECOVERY: &[Phase<Run>] = &[
@@ -53,6 +54,7 @@ pub(crate) const RECOVERY: &[Phase<Run>] = &[
     completion::AWAIT_MACHINES,
     completion::SAVE_ACCESS,
     completion::TEST,
+    completion::AWAIT_SERVICES,
 ];
 
 /// For a cluster that has its quorums, as after an interrupted recovery.

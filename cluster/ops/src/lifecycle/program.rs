@@ -73,16 +73,13 @@ impl Target {
     /// so this fails if that keeps the command from logging in to any host.
     pub(crate) async fn of_hosts(file: &ClusterFile) -> Result<Vec<Self>, Failure> {
         let logins = file.logins();
-        let ask = async |host: &serde_json::Value| {
-            let name = host["name"].as_str()?.to_owned();
-            let id = format!("{name}@").as_str().into();
-            let machine =
-                Description { id, logical_id: None, tags: Default::default(), properties: None, state: None };
+        let ask = async |(machine, _): (Description, String)| {
+            let name = machine.id.as_str().trim_end_matches('@').to_owned();
             let script =
                 r#"uname -m; getconf GNU_LIBC_VERSION; . /etc/os-release; echo "$ID-${VERSION_ID:-}""#;
             Some((name, logins.remote(&machine, None).ok()?.run(script).await))
         };
-        let answers = stream::iter(&file.cluster.provider.hosts).map(ask).buffered(MAX_CONCURRENT_LOGINS);
+        let answers = stream::iter(file.declared_hosts("")).map(ask).buffered(MAX_CONCURRENT_LOGINS);
         let mut answers: Vec<_> = answers.filter_map(std::future::ready).collect().await;
         if answers
             .iter()

@@ -85,11 +85,18 @@ pub async fn run(file: ClusterFile, options: &Options) -> Result<String, Failure
         console::note("the cluster has its quorums, so nothing is repaired");
         END_OF_RECOVERY
     } else {
+        old_machines::check_are_replaceable(&file, &recovery.others)?;
         check_and_confirm(&file, &recovery, &assets, options).await?;
         RECOVERY
     };
     let mut run = Run { recovery: Some(recovery), ..Run::new(file, account, record, options.timeout) };
     runner::run(phases, &mut run).await?;
+    if run.applied.is_some_and(|it| it.cluster.is_observed()) {
+        let path = run.file.argument();
+        return Ok(format!(
+            "cluster `{name}` has its quorums; its managers only observe, until you run `infrakit apply {path}` with `Adopted.Observe: false`"
+        ));
+    }
     Ok(format!("cluster `{name}` is ready; try:\n{}", run.commands))
 }
 

@@ -105,6 +105,7 @@ async fn restore(mut file: ClusterFile, options: &Options) -> Result<String, Fai
     // A control plane that still runs has newer data than when an earlier run was confirmed.
     if start == Start::Fresh || restore.active(&record).next().is_some() {
         plan.lines().for_each(console::note);
+        old_machines::check_are_replaceable(&file, &restore.old)?;
         check_may_replace(&file, &account, &record, &restore, managers.as_ref(), options).await?;
         old_machines::check(&restore.old, restore.consent(), &assets)?;
         let effect = format!("This restores cluster `{}`; every change since the backup is lost", file.name);

@@ -129,6 +129,9 @@ async fn rotate(file: &ClusterFile, options: &Options, host: Option<&str>) -> Re
         }
     };
     progress.remaining.iter().for_each(|it| console::note(&format!("  {}", it.effect(is_kubernetes))));
+    if applied.cluster.is_observed() && progress.remaining.contains(&Part::Orchestrator) {
+        return Err(Failure::new("InfraKit only observes this cluster, so it leaves the orchestrator's keys alone").remedy("pass `--only logins,backup-key`, or first apply the file with `Adopted.Observe: false`; nothing was changed").exit(crate::exit::REFUSED));
+    }
     if is_kubernetes && progress.remaining.contains(&Part::Orchestrator) {
         kubernetes::preview(&client, &applied).await?;
     }

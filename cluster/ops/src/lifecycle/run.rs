@@ -9,7 +9,7 @@ use model::boot::MAX_BLOCKED_MACHINES;
 use super::handover::Seed;
 use super::restore_steps::Restore;
 use super::runner::{self, Operation, Phase, Progress};
-use super::seed;
+use super::{growth, seed};
 use crate::access::home::{self, Record, StoredPhase};
 use crate::console::{self, Steps};
 use crate::control_plane::old_machines::OldMachine;
@@ -153,6 +153,8 @@ impl Run {
         };
         match result {
             Some(Ok(())) => {}
+            // The cluster is complete, so nothing remains to continue.
+            Some(Err(failure)) if failure.remedy == growth::STRANDED_REMEDY => return Err(failure),
             Some(Err(failure)) => return Err(self.explain(failure).await),
             None => {
                 return Err(Failure::new("interrupted").remedy(self.next_steps()).exit(exit::INTERRUPTED));

@@ -109,10 +109,9 @@ impl Session {
         let had_tunnel = Record::load(&file.name).is_ok_and(|it| it.tunnel.is_some());
         // In InfraKit's own network, the firewall opens the ports together, and an API server may only be restarting.
         let has = file.blueprint.features();
-        for port in api_ports(&file.cluster)
-            .iter()
-            .filter(|it| **it == MANAGER_PORT || !(has.firewall && has.network))
-        {
+        for port in api_ports(&file.cluster).iter().filter(|it| {
+            **it == MANAGER_PORT || !(has.firewall && has.network && file.cluster.adopted.is_none())
+        }) {
             let address = host_and_port(&remote.login.address, *port);
             is_direct =
                 is_direct && !is_blocked(&address, has_server(&remote, *port)).await?.unwrap_or(had_tunnel);

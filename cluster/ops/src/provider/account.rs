@@ -12,7 +12,7 @@ use kit::memo::Memo;
 use model::objects::owned::{COLLECTION_TAG, ENTRY_TAG};
 use model::objects::resource::is_data_type;
 use model::tags::{self, Tags};
-use model::{Description, PluginName};
+use model::{Description, InstanceId, PluginName};
 use spi::{Call, Class, Directory, Finding, Instances, Preflight, interface};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -182,8 +182,20 @@ pub(crate) struct Account {
 
 impl Account {
     pub(crate) async fn open(file: &ClusterFile) -> Result<Self, Failure> {
+        Self::start(file, true).await
+    }
+
+    /// The plugin also sees the machines that have none of the cluster's tags yet.
+    pub(crate) async fn open_whole(file: &ClusterFile) -> Result<Self, Failure> {
+        Self::start(file, false).await
+    }
+
+    async fn start(file: &ClusterFile, has_namespace: bool) -> Result<Self, Failure> {
         let directory = temporary_directory()?;
         let mut setup = file.local_setup(directory.path())?;
+        if !has_namespace {
+            setup.options.remove("namespace");
+        }
         file.blueprint.sign_in(&setup).await.map_err(|it| file.refused(it))?;
         // By default, a plugin declares the listing lag of 500 machines, and both creation and deletion wait for the lag.
         let is_small = file.cluster.pools().map(|it| it.size.max()).sum::<u32>() <= MACHINES_PER_PAGE;
@@ -315,12 +327,46 @@ impl Account {
         }
     }
 
-    async fn list_type(&self, (plugin, holds_data): &(PluginName, bool)) -> Result<Vec<Asset>, Failure> {
+    async fn describe(&self, plugin: &PluginName) -> Result<Vec<Description>, Failure> {
         let instances = self.plugin.instances(plugin.subtype());
-        let all = listing(&format!("`{plugin}`"), self.has_answered(), self.listing_remedy, || {
+        listing(&format!("`{plugin}`"), self.has_answered(), self.listing_remedy, || {
             instances.describe(&self.query, true)
         })
-        .await?;
+        .await
+    }
+
+    /// Whichever cluster they belong to. See [`Self::open_whole`].
+    pub(crate) async fn all_machines(&self) -> Result<Vec<Description>, Failure> {
+        self.describe(&self.types[0].0).await
+    }
+
+    /// Adds tags to a machine. The call is repeated while its outcome is unknown.
+    pub(crate) async fn label(&self, machine: &InstanceId, tags: &Tags) -> Result<(), Failure> {
+        let began = Instant::now();
+        loop {
+            match self
+                .plugin
+                .instances(self.types[0].0.subtype())
+                .label(machine, tags, &Call::default())
+                .await
+            {
+                Err(error)
+                    if matches!(error.class, Class::Unsure | Class::Exhausted)
+                        && began.elapsed() < START_TIMEOUT =>
+                {
+                    sleep(POLL_INTERVAL).await
+                }
+                result => {
+                    return result.map_err(|it| {
+                        Failure::new(format!("cannot tag the machine `{machine}`")).cause(it.message)
+                    });
+                }
+            }
+        }
+    }
+
+    async fn list_type(&self, (plugin, holds_data): &(PluginName, bool)) -> Result<Vec<Asset>, Failure> {
+        let all = self.describe(plugin).await?;
         let assets = all.into_iter().map(|instance| Asset {
             plugin: plugin.clone(),
             instance,

@@ -23,7 +23,7 @@ pub struct Declared {
     pub specs: Vec<GroupSpec>,
     parts: Parts,
     pub objects: Vec<ObjectSpec>,
-    takeovers: Vec<Takeover>,
+    pub(crate) takeovers: Vec<Takeover>,
     /// The file that declares a `cluster`.
     pub cluster_path: String,
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use blueprint::{Blueprint, CONTROL_PLANE, Cluster, PluginSettings, group_name};
 use builtin::{GENERIC, blueprint_of, unsupported_fields};
 use cluster_expand::{ExistingGroup, Input};
+use model::Description;
 use model::objects::ObjectSpec;
 use serde_json::Value;
 
@@ -120,6 +121,17 @@ impl ClusterFile {
     /// The name of the control plane's group.
     pub(crate) fn control_plane(&self) -> String {
         group_name(&self.name, CONTROL_PLANE)
+    }
+
+    /// The entries of `Provider.Hosts` as instances with this claim, each with its `pool`. That suffices for a login.
+    pub(crate) fn declared_hosts(&self, claim: &str) -> Vec<(Description, String)> {
+        let instance = |host: &Value| {
+            let id = format!("{}@{claim}", host["name"].as_str()?).as_str().into();
+            let machine =
+                Description { id, logical_id: None, tags: Default::default(), properties: None, state: None };
+            Some((machine, host["pool"].as_str().unwrap_or_default().to_owned()))
+        };
+        self.cluster.provider.hosts.iter().filter_map(instance).collect()
     }
 
     pub(crate) fn local_path(&self, written: &str) -> PathBuf {

@@ -210,7 +210,7 @@ impl ClusterUpdate {
         let file = &self.file;
         let key = file.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| file.authorized_keys(), Ok)?;
         file.check_private_key(&key)?;
-        if file.blueprint.features().hosts {
+        if file.blueprint.features().hosts || file.cluster.adopted.is_some() {
             if !key.is_empty() {
                 self.check_hosts_accept(&key, client).await?;
             }
@@ -237,6 +237,10 @@ impl ClusterUpdate {
                 members => machines.extend(members?),
             }
         }
+        // At a cloud, the agents give the key to the machines that InfraKit has created.
+        machines.retain(|it| {
+            file.blueprint.features().hosts || file.cluster.adopted_machine(it.id.as_str()).is_some()
+        });
         let logins = &file.logins_with(file.identities_for(keys)?);
         let attempts = stream::iter(&machines).map(|machine| async move {
             logins.try_identities(machine).await.map_err(|it| format!("{}: {}", machine.id, it.cause))

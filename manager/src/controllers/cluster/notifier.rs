@@ -14,7 +14,7 @@ use model::{Millis, Timestamp};
 use super::alert::Alert;
 use crate::controllers::background::Background;
 use crate::controllers::context::Context;
-use crate::controllers::status::{Problem, Problems};
+use crate::controllers::status::Problems;
 use crate::world::World;
 
 const RECORD_PREFIX: &str = "alert/";
@@ -39,12 +39,12 @@ pub(super) struct Notifier {
     not_before: Timestamp,
 }
 
-/// Returns why deliveries fail, if they do.
+/// Returns why deliveries fail, for each webhook whose deliveries do.
 pub(super) async fn advance_all<W: World>(
     notifiers: &mut [Notifier],
     problems: Option<&Problems>,
     context: &mut Context<W>,
-) -> Result<Option<Problem>, String> {
+) -> Result<Vec<String>, String> {
     let (object, now, mut wanted) = (context.object.clone(), context.now(), BTreeMap::new());
     for notifier in notifiers.iter_mut() {
         let mut alerts = notifier.stored(&object);
@@ -66,9 +66,12 @@ pub(super) async fn advance_all<W: World>(
         context.wake_in(POLL_INTERVAL);
     }
     let failure = |it: &Notifier| Some(format!("the webhook `{}` fails: {}", it.name, it.error.as_ref()?));
-    let message = Vec::from_iter(notifiers.iter().filter_map(failure)).join("; ");
-    let next = format!("infrakit describe {}", context.key().path());
-    Ok((!message.is_empty()).then_some(Problem { message, next }))
+    Ok(notifiers.iter().filter_map(failure).collect())
+}
+
+/// The subjects that have an alert at any webhook.
+pub(super) fn open_subjects(object: &ObjectState) -> impl Iterator<Item = &str> {
+    object.records.keys().filter_map(|it| Some(it.strip_prefix(RECORD_PREFIX)?.split_once('/')?.1))
 }
 
 impl Notifier {
@@ -160,6 +163,7 @@ impl Notifier {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controllers::status::Problem;
 
     #[test]
     fn an_alert_needs_a_lasting_problem_and_ends_only_with_lasting_health() {
@@ -172,7 +176,12 @@ mod tests {
             ("ppphhchh", Some(false)),
             ("ppphhh", Some(true)),
         ] {
-            let webhook = Webhook { url: String::new(), is_slack: false, after: Millis::seconds(2) };
+            let webhook = Webhook {
+                url: String::new(),
+                heartbeat_interval: None,
+                is_slack: false,
+                after: Millis::seconds(2),
+            };
             let (mut notifier, mut alerts) = (Notifier::new("ops".into(), webhook), Alerts::new());
             for (second, letter) in (0..).zip(history.chars()) {
                 let problem = (letter == 'p').then(|| Problem { message: "m".into(), next: String::new() });

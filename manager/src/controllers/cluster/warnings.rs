@@ -56,12 +56,13 @@ pub(super) fn of_hardening(cluster: &Cluster) -> Option<Warning> {
         "the cluster is not hardened; with `Hardened: true` in its file, {}",
         cluster.hardening().join(", ")
     );
-    (!cluster.is_hardened()).then(|| warning("NotHardened", message, "infrakit plan FILE"))
+    (!cluster.is_hardened() && cluster.adopted.is_none())
+        .then(|| warning("NotHardened", message, "infrakit plan FILE"))
 }
 
 /// `Provider.Mesh: false` accepts the risk.
 pub(super) fn of_plain_traffic(cluster: &Cluster) -> Option<Warning> {
-    if cluster.has_mesh() || cluster.provider.mesh == Some(false) {
+    if cluster.has_mesh() || cluster.provider.mesh == Some(false) || cluster.adopted.is_some() {
         return None;
     }
     let host = cluster.mesh_hosts().into_iter().find(MeshHost::is_public)?;

@@ -1,9 +1,10 @@
 //! Asks the flavor about the whole group from time to time (`Flavor.Review`), and acts on the answer.
 
 use model::command::{MemberOrder, Order};
+use model::remediation::Effect;
 use model::state::Lifecycle;
 use model::tags::Tags;
-use model::{Actor, Change, Command, GroupState, InstanceRef, Millis, Revision, Timestamp};
+use model::{Actor, Change, Command, GroupState, InstanceRef, Millis, Revision, State, Timestamp};
 use spi::{Review, interface};
 
 use super::{Completion, Reconciler};
@@ -26,6 +27,9 @@ fn is_converged(group: &GroupState) -> bool {
 impl<W: World> Reconciler<W> {
     /// Starts a review if one is due. Returns when the next one is.
     pub(super) fn review(&mut self, group: &GroupState, now: Timestamp) -> Option<Timestamp> {
+        if std::mem::take(&mut self.reviews.is_held_for_service) {
+            self.observed.hold = None;
+        }
         let is_managed = group.lifecycle == Lifecycle::Managed && group.paused.is_none();
         if !is_managed || !self.shared.world.may_serve(&group.spec.template.flavor, interface::SCOPES) {
             (self.observed.hold, self.reviews.last) = (None, None);
@@ -53,6 +57,25 @@ impl<W: World> Reconciler<W> {
         None
     }
 
+    /// A cluster's rollout touches no further member while a service has not recovered. A rollback may be the cure, and an update that
+    /// drains checks each member's services itself.
+    pub(super) fn hold_for_stranded_service(&mut self, state: &State, group: &GroupState) {
+        let effect = |from| self.observed.in_place.get(&(from, group.target));
+        let only_drains =
+            group.roster.templates().all(|it| it == group.target || effect(it) == Some(&Effect::Drain));
+        if self.observed.hold.is_none()
+            && group.phase.is_rolling_forward()
+            && !group.rollout.back
+            && !only_drains
+            && state.cluster_with([&self.id]).is_some()
+            && let Some(service) = self.shared.assessments.stranded()
+        {
+            let remedy = "repair it, scale it down, or apply a changed file";
+            self.observed.hold = Some((group.target, format!("{service}; {remedy}")));
+            self.reviews.is_held_for_service = true;
+        }
+    }
+
     pub(super) fn on_review(
         &mut self,
         target: Revision,
@@ -61,6 +84,7 @@ impl<W: World> Reconciler<W> {
         now: Timestamp,
     ) {
         (self.reviews.is_running, self.reviews.last) = (false, Some((target, now)));
+        self.reviews.is_held_for_service = false;
         self.reviews.has_no_scope = matches!(result, Ok(None));
         let mut review = match result {
             Ok(review) => review.unwrap_or_default(),

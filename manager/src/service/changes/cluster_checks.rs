@@ -64,8 +64,8 @@ fn need(requirement: Requirement) -> pb::Need {
 
 /// What hardening does, and what stops working when a cluster gets its first firewall.
 fn hardening_warnings(cluster: &Cluster, features: Features) -> Vec<String> {
-    let items = String::from_iter(cluster.hardening().iter().map(|it| format!("\n  * {it}")));
-    let mut warnings = vec![format!("Hardened: this cannot be undone. Afterwards:{items}")];
+    let items = cluster.hardening().join("; ");
+    let mut warnings = vec![format!("Hardened: this cannot be undone. Afterwards, {items}")];
     if !features.network && cluster.access.from.is_empty() {
         warnings.push("Access.From is empty, so the APIs will be reachable only through SSH; add your address, or run `infrakit cluster login FILE` again afterwards".to_owned());
     }
@@ -132,6 +132,9 @@ impl Service {
         let Ok(required) = required else { return Ok(ClusterFindings::default()) };
         let mut warnings = lost_sources(&new, &old);
         self.check_members_are_nodes(state, &new, &old)?;
+        if old.is_observed() && !new.is_observed() {
+            warnings.extend(self.check_takeover(state, &new).await?);
+        }
         let hardens = new.asks_for_hardening && !old.is_hardened();
         if hardens || changes_hosts {
             let failed = |error| provider_error(&new.provider.plugin, error);

@@ -185,8 +185,12 @@ impl Service {
         if planned.summary == NOOP && !planned.actions.is_empty() {
             planned.summary = healing(&planned.actions);
         }
-        if state.group(id).is_some_and(|group| group.paused.is_some()) && !planned.actions.is_empty() {
-            planned.summary.push_str(", when the group is resumed");
+        if let Some(group) = state.group(id).filter(|it| it.paused.is_some() && !planned.actions.is_empty()) {
+            planned.summary += if group.is_observed() {
+                ", once Adopted.Observe is false"
+            } else {
+                ", when the group is resumed"
+            };
         }
         planned
     }

@@ -25,6 +25,8 @@ pub(super) struct Importer<'a> {
     listings: BTreeMap<PluginName, Result<BTreeMap<InstanceId, Description>, spi::Error>>,
     taken: BTreeSet<InstanceRef>,
     pub(super) planned: Vec<pb::Takeover>,
+    /// The groups will be observed, so an unhealthy member is not replaced.
+    pub(super) observes: bool,
 }
 
 fn refusal(code: Code, name: &str, instance: &InstanceRef, cause: String, remedy: &str) -> Error {
@@ -35,7 +37,14 @@ fn refusal(code: Code, name: &str, instance: &InstanceRef, cause: String, remedy
 
 impl<'a> Importer<'a> {
     pub(super) fn new(state: &'a State, world: Option<&'a Plugins>) -> Self {
-        Self { state, world, listings: BTreeMap::new(), taken: BTreeSet::new(), planned: Vec::new() }
+        Self {
+            state,
+            world,
+            listings: BTreeMap::new(),
+            taken: BTreeSet::new(),
+            planned: Vec::new(),
+            observes: false,
+        }
     }
 
     pub(super) async fn add_to_groups(
@@ -66,7 +75,7 @@ impl<'a> Importer<'a> {
                     other => other?,
                 };
                 let logical_id = import.logical_id.clone().or_else(|| listed.as_ref()?.logical_id.clone());
-                if let Some((world, mut listed)) = self.world.zip(listed) {
+                if let Some((world, mut listed)) = self.world.zip(listed).filter(|_| !self.observes) {
                     listed.tags.insert(tags::GROUP.to_owned(), spec.id.to_string());
                     let verdict = world.health(&spec.template.flavor, &listed).await;
                     if verdict.health != Health::Healthy {

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use api::{Code, Error, proto as pb};
 use model::command::GroupVersion;
 use model::objects::change::PruneRequest;
+use model::objects::cluster::Cluster;
 use model::objects::cluster::{Requirement, is_cluster};
 use model::objects::takeover::Renames;
 use model::problem::excerpt;
@@ -76,6 +77,7 @@ impl Service {
         let mut groups =
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
         groups.planned.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
+        self.warn_of_evictions(&before.state, &mut groups.planned).await;
         for planned in &mut groups.planned {
             // It may have restored literals, which a viewer must not read.
             planned.resolved = planned.resolved.take().filter(|_| asks_plugins);
@@ -176,6 +178,10 @@ impl Service {
         }
         prune::inherit_sizes(state, &keys, &set.objects, &mut groups);
         let mut importer = Importer::new(state, asks_plugins.then_some(&*self.world));
+        importer.observes = set
+            .objects
+            .iter()
+            .any(|it| is_cluster(&it.spec.key) && it.spec.read(Cluster::read).is_observed());
         importer.add_to_groups(&mut groups, &set.takeovers).await?;
         importer.add_to_resources(&mut set.objects, &renames, &set.takeovers).await?;
         let endangered = self.endangered(state, &groups, asks_plugins).await;

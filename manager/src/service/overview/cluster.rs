@@ -38,6 +38,7 @@ pub(super) async fn describe(
         provider: spec.provider.plugin.to_string(),
         location: spec.provider.location.clone().unwrap_or_default(),
         pools,
+        observed: spec.is_observed(),
         backup_location: spec.backups.as_ref().map(location).unwrap_or_default(),
         backup_interval_ms: spec.backups.as_ref().map_or(0, |it| it.interval.0),
         last_backup: LastBackup::of(state).filter(|it| !it.is_missing()).map(|it| pb::VerifiedBackup {

@@ -26,6 +26,9 @@ pub(super) fn of_group(group: &pb::Group) -> pb::OverviewRow {
         _ if group.observed_at_ms.is_none() && group.running > 0 => {
             (CHANGING, "waiting for an instance list", "")
         }
+        _ if group.state == "Observed" => {
+            (if group.ready < group.desired { ATTENTION } else { HEALTHY }, &*group.summary, "")
+        }
         _ if group.converged => (HEALTHY, &*group.summary, ""),
         (_, Some((_, message, _))) => (CHANGING, message, ""),
         _ => (CHANGING, &*group.summary, ""),

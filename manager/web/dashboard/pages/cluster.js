@@ -1,4 +1,4 @@
-// An object of the kind `cluster`: its pools, the machines that are not ready, its versions, add-ons and backups.
+// An object of the kind `cluster`: its nodes and services, its pools, the machines that are not ready, its versions, add-ons and backups.
 
 import { advice } from "../advice.js";
 import { connection } from "../connection.js";
@@ -7,6 +7,7 @@ import { age, bytes, counted, number, pageOf, path, period } from "../format.js"
 import { relationsCard, usersOf } from "../relations.js";
 import { badge, card, columns, empty, facts, memberLink, prose, readyMeter, rowBadge, sentence, stats, table, time } from "../widgets.js";
 import { itemTable, objectFrame, revisionFact } from "./object.js";
+import { watchWorkloads } from "./workloads.js";
 
 const MAX_MACHINES = 30;
 const BACKUP_WARNINGS = ["NoExternalBackup", "BackupMissing", "BackupStorageShared"];
@@ -70,7 +71,7 @@ function backups({ lastBackup: last, backupLocation, backupIntervalMs }, { condi
   ]);
 }
 
-function content({ object, overview, related, events }) {
+function content({ object, overview, related, events }, workloads) {
   const rowOf = (group) => related.value?.rows.find((it) => it.kind === "group" && it.name === group);
   const pools = overview.pools.map((it) => ({ ...it, row: rowOf(it.group), autoscaler: usersOf(related, `group/${it.group}`, "autoscaler")[0] }));
   const [controlPlane, workers] = [pools.slice(0, 1), pools.slice(1)];
@@ -82,10 +83,12 @@ function content({ object, overview, related, events }) {
     stats([
       ["Control plane ready", ...readiness(controlPlane)],
       ["Workers ready", ...readiness(workers)],
-      [overview.orchestrator, overview.version || "not pinned"],
+      workloads.tile,
       ["Last backup", overview.lastBackup ? `${age(overview.lastBackup.atMs)} ago` : "none"],
     ]),
+    overview.observed && h("p.muted", prose("InfraKit only observes this cluster. With `Adopted.Observe: false` in its file, it also heals and changes the machines.")),
     unreadyCard(pools),
+    workloads.cards,
     columns(
       h(
         "div.stack",
@@ -107,5 +110,6 @@ function content({ object, overview, related, events }) {
 
 export function clusterPage(context) {
   const [name] = context.params;
-  return objectFrame("cluster", name, context, { overviewPath: path`/clusters/${name}/overview`, content });
+  const workloads = watchWorkloads(context);
+  return objectFrame("cluster", name, context, { overviewPath: path`/clusters/${name}/overview`, content: (parts) => content(parts, workloads()) });
 }

@@ -191,6 +191,7 @@ fn fixed_fields(cluster: &Cluster) -> Vec<(&'static str, String)> {
         ("Provider.Network", provider.network().to_string()),
         ("Provider.Mesh", provider.mesh.unwrap_or(cluster.has_mesh()).to_string()),
     ];
+    fields.push(("Adopted", if cluster.adopted.is_some() { "set" } else { "unset" }.to_owned()));
     fields.extend(cluster.orchestrator.ranges().into_iter().map(|(name, it)| (name, it.to_string())));
     if let Orchestrator::Kubernetes { has_cni, .. } = cluster.orchestrator {
         let was_created_with_one = cluster.resolved.contains_key(Cluster::CLOUD_CONTROLLER);

@@ -475,7 +475,9 @@ impl<'a> Planner<'a> {
                 Wait::Settling { .. } | Wait::Backoff { .. } | Wait::Label { .. } | Wait::Stray { .. }
             )
         });
-        self.plan.waits.insert(0, why);
+        if !self.group.is_observed() {
+            self.plan.waits.insert(0, why);
+        }
         self.plan
     }
 }

@@ -264,3 +264,21 @@ fn the_key_of_the_mesh_cannot_be_removed() {
     machine.apply(Change::SetSecret { name: name.clone(), value: Secret::new(&b"dummy"[..]) });
     assert!(refusal(&mut machine, Change::RemoveSecret { name }).contains("cluster/prod"));
 }
+
+#[test]
+fn only_the_file_ends_the_observation_of_an_adopted_cluster() {
+    use crate::command::Verb;
+
+    let file = |is_observed: bool| declare(json!({"Adopted": {"Observe": is_observed}}), &[]);
+    let steer = |verb| Change::Object { key: key("group/prod-control-plane").unwrap(), verb };
+    let is_paused = |machine: &Machine| machine.state.groups.values().all(|it| it.paused.is_some());
+    let mut machine = Machine::new();
+    machine.state.level = 5;
+    assert_eq!(refusal(&mut machine, file(true)), "");
+    for verb in [Verb::Pause, Verb::Resume, Verb::Destroy] {
+        assert_eq!(refusal(&mut machine, steer(verb)).is_empty(), verb == Verb::Pause);
+        assert!(is_paused(&machine));
+    }
+    assert_eq!(refusal(&mut machine, file(false)), "");
+    assert!(!is_paused(&machine));
+}

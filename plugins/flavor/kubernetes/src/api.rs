@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::select_ok;
+use futures_util::future::{join_all, select_ok};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -18,10 +18,13 @@ use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
 use kube::client::Body;
 use kube::client::middleware::BaseUriLayer;
 use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 use tower::Layer;
 
-use crate::connect::{self, TIMEOUT, root_cause};
+use crate::connect::{TIMEOUT, root_cause};
 use crate::version::Version;
 
 pub(crate) const SYSTEM: &str = "kube-system";
@@ -117,14 +120,33 @@ impl ApiServers {
         Ok(select_ok(addresses.iter().copied().map(probe).collect::<Vec<_>>()).await?.0)
     }
 
+    /// Whether `endpoint` leads to another server than the one at `address`. A load balancer gets several attempts.
+    pub(crate) async fn reaches_another(&self, endpoint: &str, address: IpAddr) -> bool {
+        const ATTEMPTS: usize = 12;
+        let Some(own) = self.certificate_at(&SocketAddr::new(address, self.port).to_string()).await else {
+            return false;
+        };
+        let found = join_all((0..ATTEMPTS).map(|_| self.certificate_at(endpoint))).await;
+        found.into_iter().flatten().any(|it| it != own)
+    }
+
     /// The validity of a server's certificate. kubeadm issues all certificates of a machine together.
     pub(crate) async fn certificate(&self, address: IpAddr) -> Option<(Timestamp, Timestamp)> {
+        crate::keys::validity(&self.certificate_at(&SocketAddr::new(address, self.port).to_string()).await?)
+    }
+
+    /// `server` is `HOST:PORT`.
+    async fn certificate_at(&self, server: &str) -> Option<Vec<u8>> {
         // A resumed session would report the certificate from before a renewal.
         let mut tls = ClientConfig::clone(&self.tls);
         tls.resumption = rustls::client::Resumption::disabled();
-        let connecting = connect::tls(Arc::new(tls), SocketAddr::new(address, self.port));
+        // Every API server's certificate has this name.
+        let name = ServerName::try_from("kubernetes").ok()?;
+        let connecting = async {
+            TlsConnector::from(Arc::new(tls)).connect(name, TcpStream::connect(server).await?).await
+        };
         let stream = tokio::time::timeout(TIMEOUT, connecting).await.ok()?.ok()?;
-        crate::keys::validity(stream.get_ref().1.peer_certificates()?.first()?)
+        Some(stream.get_ref().1.peer_certificates()?.first()?.to_vec())
     }
 }
 

@@ -21,7 +21,7 @@ const SCRIPT: &str = include_str!("certificates.sh");
 /// The static pods that the script restarts, in the order of its arguments.
 const COMPONENTS: [&str; 3] = ["kube-controller-manager", "kube-scheduler", "kube-apiserver"];
 const AUTHORITY_WARNING: std::time::Duration = DAY.saturating_mul(180);
-const REMEDY: &str = "InfraKit renews them unless the group is paused. If this lasts, run `kubeadm certs renew all` on the \
+const REMEDY: &str = "InfraKit renews them unless the group is paused or only observed. If this lasts, run `kubeadm certs renew all` on the \
     machine, and restart its API server, scheduler and controller manager";
 
 /// A control-plane machine with a working etcd member.
@@ -82,13 +82,39 @@ pub(crate) async fn renew(
 impl Cluster<'_> {
     pub(crate) async fn review_certificates(&self, membership: &Membership) -> Vec<Finding> {
         let now = Timestamp::now();
-        let servers = join_all(Vec::from_iter(membership.healthy().map(|member| self.server(member)))).await;
-        let servers: Vec<Server> = servers.into_iter().flatten().collect();
+        let servers = self.servers(membership).await;
         let renewal = async {
             renew(&self.api().await?, &servers, &self.properties, now, self.context.read_only).await
         };
         let trouble = renewal.await.err().map(|why| format!("; {why}")).unwrap_or_default();
-        let first_due = servers.iter().filter(|it| it.is_due(now)).min_by_key(|it| it.expiry);
+        self.expiring(servers.iter().filter(|it| it.is_due(now)), &trouble, now)
+    }
+
+    /// The certificates whose renewal is overdue: half of the time for it has passed. This changes nothing.
+    pub(crate) async fn overdue_certificates(&self) -> Vec<Finding> {
+        let check = async {
+            let now = Timestamp::now();
+            let servers = self.servers(&self.membership().await?).await;
+            let is_overdue =
+                |it: &&Server| it.expiry.duration_since(now) < it.expiry.duration_since(it.issued) / 8;
+            Ok::<_, String>(self.expiring(servers.iter().filter(is_overdue), "", now))
+        };
+        // The health checks report an etcd that does not answer.
+        self.shared.overdue.get_or_fetch(&self.properties.cluster, check).await.unwrap_or_default()
+    }
+
+    async fn servers(&self, membership: &Membership) -> Vec<Server> {
+        let servers = join_all(Vec::from_iter(membership.healthy().map(|member| self.server(member)))).await;
+        servers.into_iter().flatten().collect()
+    }
+
+    fn expiring<'s>(
+        &self,
+        due: impl Iterator<Item = &'s Server>,
+        trouble: &str,
+        now: Timestamp,
+    ) -> Vec<Finding> {
+        let first_due = due.min_by_key(|it| it.expiry);
         let mut findings = Vec::from_iter(first_due.map(|Server { node, expiry, .. }| {
             Finding::bad(format!("the certificates of the Node {node} expire at {expiry}{trouble}"), REMEDY)
         }));

@@ -31,6 +31,8 @@ use crate::watch::{Mirrors, Tables};
 /// The health checks of a large group share one probe of the API servers for this long.
 const READY_LIFETIME: Duration = Duration::from_secs(1);
 
+type LabelsByNode = BTreeMap<String, BTreeMap<&'static str, String>>;
+
 /// What the calls of the plugin share. All of it can be lost at any time.
 pub(crate) struct Shared {
     /// By a hash of the cluster's keys.
@@ -44,8 +46,8 @@ pub(crate) struct Shared {
     /// The version of the addresses that were published recently, by cluster.
     pub(crate) published: Memo<String>,
     pub(crate) absent_urls: Memo<Option<http::StatusCode>>,
-    /// The zones of the Nodes that lack a zone label, by cluster and Node. A health check knows the zone, but may change nothing.
-    pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
+    /// By cluster.
+    pub(crate) missing_labels: Mutex<BTreeMap<String, LabelsByNode>>,
     /// What was declared for the Nodes that do not record it yet, by cluster and Node.
     pub(crate) unrecorded: Mutex<BTreeMap<String, BTreeMap<String, Declared>>>,
     pub(crate) inventories: Mirrors<Inventory>,
@@ -57,6 +59,8 @@ pub(crate) struct Shared {
     /// The clusters whose certificate requests were read recently.
     pub(crate) approved: Memo<()>,
     pub(crate) rewrites: Rewrites,
+    /// The certificates that expire soon, by cluster.
+    pub(crate) overdue: Memo<Vec<spi::Finding>>,
 }
 
 impl Default for Shared {
@@ -69,7 +73,7 @@ impl Default for Shared {
             tidied,
             published: Memo::new(Duration::from_secs(8)),
             absent_urls: Memo::new(Duration::from_secs(30)),
-            missing_zones: Mutex::default(),
+            missing_labels: Mutex::default(),
             unrecorded: Mutex::default(),
             inventories: Mirrors::default(),
             pods: Mirrors::default(),
@@ -78,6 +82,7 @@ impl Default for Shared {
             members: Memo::new(Duration::from_secs(60)),
             approved: Memo::new(Duration::from_secs(2)),
             rewrites: Rewrites::default(),
+            overdue: Memo::new(Duration::from_secs(60)),
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::cordon::{
 };
 use crate::load_balancers;
 use crate::machine::{Machine, belongs_to_node, has_ended, readiness};
+use crate::membership::Member;
 use crate::properties::{Properties, Role};
 use crate::recovery::{self, WORKLOADS_BEFORE};
 
@@ -262,6 +263,7 @@ impl Cluster<'_> {
             return self.evict_for_good(machine).await;
         }
         let membership = self.membership().await?;
+        self.check_is_not_endpoint(machine)?;
         let Some(member) = membership.of(&machine.node, self.turn()) else {
             // Without an etcd member, the machine's kubelet has no API server and cannot end its pods. The marks keep the Node
             // of a machine that is preserved, but a control plane without any API server must still be able to heal.
@@ -277,8 +279,38 @@ impl Cluster<'_> {
         if (member.trouble.is_none() || is_succeeded) && self.proxies_follow() {
             self.check_proxies_know(&membership, &machine.node).await?;
         }
+        self.check_endpoint_stays(machine, member).await?;
         self.evict_for_good(machine).await?;
         Ok(self.remove_member(machine).await?)
+    }
+
+    /// At a cloud, the address would go with the machine, however unhealthy that is.
+    fn check_is_not_endpoint(&self, machine: &Machine) -> Result<(), String> {
+        let host = self.network().endpoint.as_ref().and_then(|it| it.rsplit_once(':')).map(|(host, _)| host);
+        match host
+            .filter(|host| machine.adopted_slot.is_some() && machine.addresses.iter().any(|it| it == host))
+        {
+            Some(host) => Err(format!(
+                "all nodes reach the API at this machine's address, {host}, so it can only be repaired or upgraded"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The owner's load balancer or DNS name does not follow the members by itself.
+    async fn check_endpoint_stays(&self, machine: &Machine, member: &Member) -> Result<(), String> {
+        let Some((endpoint, address)) = self.network().endpoint.as_ref().zip(member.address) else {
+            return Ok(());
+        };
+        if machine.adopted_slot.is_none()
+            || member.trouble.is_some()
+            || self.clients()?.api.reaches_another(endpoint, address).await
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "the cluster's endpoint, {endpoint}, leads to no other API server; add the other control-plane machines to its load balancer, or move its address to one of them"
+        ))
     }
 
     async fn evict_for_good(&self, machine: &Machine) -> Result<(), Unfinished> {

@@ -302,8 +302,9 @@ impl Flavors for Flavor {
         }
         let (group, properties) = (&cluster.context.group, &cluster.properties);
         let read = async {
-            let objects = cluster.watched(&self.shared.inventories).await;
-            objects.map(|it| it.snapshot(self.role, group, properties, members))
+            let (objects, expiring) =
+                tokio::join!(cluster.watched(&self.shared.inventories), cluster.overdue_certificates());
+            objects.map(|it| Snapshot { expiring, ..it.snapshot(self.role, group, properties, members) })
         };
         let snapshot = tokio::time::timeout(CALL_TIMEOUT, read).await;
         snapshot.unwrap_or_else(|_| Err("still listing the Nodes and pods".into())).map_err(not_yet)

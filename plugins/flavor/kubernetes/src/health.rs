@@ -116,10 +116,7 @@ impl Cluster<'_> {
         };
         self.note_declared(&node);
         let has_cloud_controller = self.properties.fields.cloud_provider.is_some();
-        // A cloud controller has its own names for the zones.
-        if !has_cloud_controller {
-            self.note_zone(machine, &node);
-        }
+        self.note_missing_labels(machine, &node);
         let (status, message) = readiness(&node);
         if status != "True" {
             // Every Node begins like this, and the kubelet's text reads like a failure.

@@ -6,6 +6,7 @@
 
 mod add_on_review;
 mod add_ons;
+mod adoption;
 mod api;
 mod caches;
 mod certificates;
@@ -67,6 +68,7 @@ use std::sync::Arc;
 
 use spi::{Kind, Plugin, Schema};
 
+pub use adoption::adopted_secrets;
 use flavor::Flavor;
 use properties::{Properties, Role};
 pub use rotation::new_keys;

@@ -11,7 +11,7 @@ use types::Description;
 use types::tags::{self, Tags};
 
 /// The tag with the name of the instance's Node, which is also the name of its etcd member.
-pub(crate) const NODE_TAG: &str = "infrakit.kubernetes.node";
+pub(crate) const NODE_TAG: &str = tags::KUBERNETES_NODE;
 /// The tag with the time at which the instance was prepared, in seconds since the Unix epoch.
 pub(crate) const CREATED_TAG: &str = "infrakit.kubernetes.created";
 /// The tag of an instance with an assigned address that was allowed to run `kubeadm init`.
@@ -92,6 +92,8 @@ pub(crate) struct Machine {
     pub(crate) addresses: Vec<String>,
     /// EC2's names for it, which AWS's cloud controller gives to the Node.
     pub(crate) dns_names: Vec<String>,
+    /// The slot of an adopted machine, whose kubelet has none of the plugin's labels. It is empty until the managers report it.
+    pub(crate) adopted_slot: Option<String>,
 }
 
 impl Machine {
@@ -113,6 +115,10 @@ impl Machine {
             is_stopped: instance.state.as_ref().is_some_and(|it| it.can_be_started()),
             zone,
             addresses,
+            adopted_slot: instance
+                .tags
+                .get(tags::ORIGIN)
+                .map(|_| instance.tags.get(tags::SLOT).cloned().unwrap_or_default()),
             dns_names: dns_names.filter(|it| !it.is_empty()).map(str::to_owned).collect(),
         })
     }

@@ -1,11 +1,16 @@
-//! The labels that a kubelet cannot set by itself: the zone, and the control-plane role.
+//! The labels that a kubelet cannot set by itself: the zone, the control-plane role, and the slot of an adopted machine.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::machine::{BOOT_LABEL, CONTROL_PLANE_LABEL, Machine, NO_LOAD_BALANCERS_LABEL, ZONE_LABEL};
+use crate::machine::{
+    BOOT_LABEL, CONTROL_PLANE_LABEL, GROUP_LABEL, Machine, NO_LOAD_BALANCERS_LABEL, SLOT_LABEL, ZONE_LABEL,
+    group_label, short_hash,
+};
 use crate::properties::{Properties, is_label};
 
 /// Bounds the duration of a review. The next health checks report the other Nodes again.
@@ -36,22 +41,31 @@ pub(crate) fn restore_role(node: &Node, properties: &Properties) -> Option<Value
 }
 
 impl Cluster<'_> {
-    pub(crate) fn note_zone(&self, machine: &Machine, node: &Node) {
-        if !machine.zone.is_empty()
-            && is_label(ZONE_LABEL, &machine.zone)
-            && !node.labels().contains_key(ZONE_LABEL)
-        {
-            let mut all = self.shared.missing_zones.lock();
-            all.entry(self.properties.cluster.clone())
-                .or_default()
-                .insert(machine.node.clone(), machine.zone.clone());
+    /// A health check knows the machine, but may change nothing.
+    pub(crate) fn note_missing_labels(&self, machine: &Machine, node: &Node) {
+        let mut labels = BTreeMap::new();
+        // A cloud controller has its own names for the zones.
+        let has_own_zone = self.properties.fields.cloud_provider.is_none() && !machine.zone.is_empty();
+        if has_own_zone && is_label(ZONE_LABEL, &machine.zone) {
+            labels.insert(ZONE_LABEL, machine.zone.clone());
+        }
+        if let Some(slot) = machine.adopted_slot.as_ref().filter(|it| !it.is_empty()) {
+            labels.extend([
+                (GROUP_LABEL, group_label(&self.context.group).to_owned()),
+                (SLOT_LABEL, short_hash(slot)),
+            ]);
+        }
+        labels.retain(|name, _| !node.labels().contains_key(*name));
+        if !labels.is_empty() {
+            let mut all = self.shared.missing_labels.lock();
+            all.entry(self.properties.cluster.clone()).or_default().insert(machine.node.clone(), labels);
         }
     }
 
-    pub(crate) async fn label_zones(&self) -> Result<(), String> {
-        let missing = self.shared.missing_zones.lock().remove(&self.properties.cluster);
-        for (node, zone) in missing.into_iter().flatten().take(MAX_LABELLED_PER_REVIEW) {
-            self.api().await?.patch_node(&node, json!({"metadata": {"labels": {ZONE_LABEL: zone}}})).await?;
+    pub(crate) async fn add_missing_labels(&self) -> Result<(), String> {
+        let missing = self.shared.missing_labels.lock().remove(&self.properties.cluster);
+        for (node, labels) in missing.into_iter().flatten().take(MAX_LABELLED_PER_REVIEW) {
+            self.api().await?.patch_node(&node, json!({"metadata": {"labels": labels}})).await?;
         }
         Ok(())
     }

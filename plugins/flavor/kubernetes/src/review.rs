@@ -88,9 +88,9 @@ impl Cluster<'_> {
             (Role::ControlPlane, None) => {}
         }
         if !self.context.read_only
-            && let Err(why) = self.label_zones().await
+            && let Err(why) = self.add_missing_labels().await
         {
-            tracing::debug!(why, "cannot label Nodes with their zones; will retry");
+            tracing::debug!(why, "cannot label Nodes with their zones and slots; will retry");
         }
         if !self.context.read_only
             && let Err(why) = self.record_declared().await

@@ -1,5 +1,6 @@
-//! Translates Nodes and pods into the snapshot that an autoscaler reads.
+//! Translates Nodes, pods and their controllers into a snapshot.
 
+mod controllers;
 mod pod;
 mod selectors;
 
@@ -7,9 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+use kube::core::SelectorExt;
 use serde_json::Value;
-use spi::workloads::{Labels, Node, PODS, Snapshot, Taint, Workload};
+use spi::workloads::{Labels, MIN_UPTIME, Node, NodeFacts, PODS, Service, Snapshot, Taint, Workload};
 use types::Description;
 
 use crate::gpus;
@@ -19,8 +22,10 @@ use crate::machine::{
 };
 use crate::properties::{Properties, Role};
 use crate::quantity::amounts;
-use pod::Placement;
+use controllers::DAEMON_SET;
+pub(crate) use controllers::{BudgetSummary, ControllerSummary};
 pub(crate) use pod::PodSummary;
+use pod::{Placement, Readiness};
 use selectors::{NAME_FIELD, Selectors};
 
 const OS_LABEL: &str = "kubernetes.io/os";
@@ -46,6 +51,8 @@ pub(crate) struct Objects {
     pub(crate) nodes: BTreeMap<String, Arc<NodeSummary>>,
     pub(crate) pods: BTreeMap<String, Arc<PodSummary>>,
     pub(crate) volumes: BTreeMap<String, Arc<VolumeSummary>>,
+    pub(crate) controllers: Vec<Arc<ControllerSummary>>,
+    pub(crate) budgets: BTreeMap<String, Arc<BudgetSummary>>,
 }
 
 /// A Node without its instance and its pods.
@@ -99,7 +106,33 @@ impl NodeSummary {
             taints,
             capacity: amounts(node.status.as_ref().and_then(|it| it.allocatable.as_ref()))?,
             workloads: keeper.into_iter().collect(),
+            facts: Some(facts(node, is_cordoned)),
         }))
+    }
+
+    fn is_ready(&self) -> bool {
+        self.0.facts.as_ref().is_some_and(|it| it.state == "Ready")
+    }
+}
+
+fn facts(node: &core::Node, is_cordoned: bool) -> NodeFacts {
+    let status = node.status.as_ref();
+    let address = status.and_then(|it| it.addresses.as_ref()?.iter().find(|it| it.type_ == "InternalIP"));
+    let version =
+        status.and_then(|it| it.node_info.as_ref()).map(|it| it.kubelet_version.trim_start_matches('v'));
+    let is_automatic = |name: &str| {
+        let domain = name.split_once('/').map_or("", |it| it.0);
+        ["kubernetes.io", "beta.kubernetes.io", "node.kubernetes.io", "infrakit.io"].contains(&domain)
+            || name == CONTROL_PLANE_LABEL
+    };
+    NodeFacts {
+        name: node.name_any(),
+        address: address.map(|it| it.address.clone()).unwrap_or_default(),
+        state: if readiness(node).0 == "True" { "Ready" } else { "Down" }.to_owned(),
+        availability: if is_cordoned { "Cordoned" } else { "Active" }.to_owned(),
+        is_leader: false,
+        version: version.unwrap_or_default().to_owned(),
+        labels: node.labels().clone().into_iter().filter(|(name, _)| !is_automatic(name)).collect(),
     }
 }
 
@@ -154,21 +187,72 @@ impl Objects {
         }
         let by_claim: BTreeMap<&str, &Selectors> =
             self.volumes.values().filter_map(|it| Some((it.claim.as_deref()?, &it.selectors))).collect();
+        let blocked = self.blocked_pods();
         let mut pending = Vec::new();
-        for pod in self.pods.values() {
+        for (name, pod) in &self.pods {
             let list = match &pod.placement {
                 Placement::On(node) => nodes.get_mut(node.as_str()).map(|it| &mut it.workloads),
                 Placement::Unschedulable => Some(&mut pending),
                 Placement::Waiting => None,
             };
             if let Some(list) = list {
-                list.push(pod.with_volumes(&by_claim));
+                let blocked_by = blocked
+                    .get(name.as_str())
+                    .map(|it| format!("the PodDisruptionBudget {it}"))
+                    .unwrap_or_default();
+                list.push(Workload { blocked_by, ..pod.with_volumes(&by_claim) });
             }
         }
         Snapshot {
             template: template(role, group, properties),
             nodes: nodes.into_values().collect(),
             pending,
+            services: Some(self.services(Timestamp::now())),
+            expiring: Vec::new(),
         }
+    }
+
+    /// The budget that forbids the eviction of each pod.
+    fn blocked_pods(&self) -> BTreeMap<&str, &str> {
+        let mut blocked = BTreeMap::new();
+        for (name, budget) in &self.budgets {
+            let Some(selector) = &budget.0 else { continue };
+            let prefix = format!("{}/", name.split('/').next().unwrap_or_default());
+            let in_namespace =
+                self.pods.range(prefix.clone()..).take_while(|(pod, _)| pod.starts_with(&prefix));
+            let selected = in_namespace.filter(|(_, pod)| selector.matches(&pod.labels));
+            blocked.extend(selected.map(|(pod, _)| (pod.as_str(), name.as_str())));
+        }
+        blocked
+    }
+
+    pub(crate) fn services(&self, now: Timestamp) -> Vec<Service> {
+        let mut services = BTreeMap::from_iter(
+            self.controllers.iter().map(|it| ((it.0.name.as_str(), it.0.kind.as_str()), it.0.clone())),
+        );
+        for pod in self.pods.values() {
+            let Some(service) = services.get_mut(&(pod.service(), pod.owner_kind.as_str())) else { continue };
+            // The pods of a Node that is down stay for five minutes, and those of a DaemonSet for ever.
+            if let Placement::On(node) = &pod.placement
+                && self.nodes.get(node).is_none_or(|it| !it.is_ready())
+            {
+                if service.kind == DAEMON_SET {
+                    service.desired = service.desired.saturating_sub(1);
+                } else {
+                    service.problem = format!("the Node {node} is not Ready");
+                }
+                continue;
+            }
+            match &pod.readiness {
+                Readiness::Since(at) => {
+                    service.running += 1;
+                    service.starting += u32::from(now.duration_since(*at).unsigned_abs() < MIN_UPTIME);
+                }
+                Readiness::Unready(why) if !why.is_empty() => service.problem.clone_from(why),
+                Readiness::Unready(_) | Readiness::Terminating => {}
+            }
+        }
+        services.values_mut().filter(|it| !it.is_short()).for_each(|it| it.problem.clear());
+        services.into_values().collect()
     }
 }

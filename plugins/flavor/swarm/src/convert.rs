@@ -6,6 +6,7 @@ use bollard::models;
 use spi::workloads::{Amounts, CPU, MEMORY};
 
 use crate::engine::{About, Availability, Manager, Membership, Node, NodeSpec, Role, State, Swarm};
+use crate::link;
 use crate::token::{self, JoinToken};
 
 pub(crate) fn about(info: models::SwarmInfo) -> About {
@@ -35,13 +36,22 @@ pub(crate) fn node(found: models::Node) -> Option<Node> {
     let engine = description.engine.unwrap_or_default();
     let platform = description.platform.unwrap_or_default();
     let spec = found.spec.unwrap_or_default();
+    let adopted_link = spec.labels.iter().flatten().filter(|(name, _)| *name == link::KEY);
+    let labels = engine
+        .labels
+        .into_iter()
+        .flatten()
+        .chain(adopted_link.map(|(name, it)| (name.clone(), it.clone())))
+        .collect();
     Some(Node {
         id: found.id?,
         version: found.version.and_then(|it| it.index).unwrap_or_default(),
         joined: found.created_at.and_then(|it| it.parse().ok()),
         hostname: description.hostname.unwrap_or_default(),
         address: status.addr.unwrap_or_default(),
-        labels: engine.labels.into_iter().flatten().collect(),
+        labels,
+        engine_version: engine.engine_version.unwrap_or_default(),
+        is_leader: found.manager_status.as_ref().and_then(|it| it.leader) == Some(true),
         os: platform.os.unwrap_or_default(),
         architecture: platform.architecture.unwrap_or_default(),
         resources: description.resources.map(|it| amounts(&it, std::ops::Div::div)).unwrap_or_default(),

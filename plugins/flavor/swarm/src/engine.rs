@@ -122,6 +122,8 @@ pub(crate) struct Node {
     pub(crate) address: String,
     /// The labels of its engine.
     pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) engine_version: String,
+    pub(crate) is_leader: bool,
     pub(crate) os: String,
     pub(crate) architecture: String,
     /// What it offers to all its tasks together.

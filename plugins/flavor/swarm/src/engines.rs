@@ -137,7 +137,7 @@ impl Known {
         let sighting = sightings.entry(who.clone()).or_default();
         if nodes.iter().any(|node| who.is_node(node)) {
             // A successor can have the same address, and has still to join.
-            *sighting = Sighting { has_joined: matches!(who, Who::Link(_)), missing_since: None };
+            *sighting = Sighting { has_joined: !matches!(who, Who::Address(_)), missing_since: None };
         } else {
             sighting.missing_since.get_or_insert_with(Instant::now);
         }

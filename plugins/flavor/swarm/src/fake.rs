@@ -97,6 +97,8 @@ pub(crate) fn node(id: &str, link: &str) -> Node {
         version: 1,
         joined: None,
         hostname: "localhost".to_owned(),
+        engine_version: "26.1.5".to_owned(),
+        is_leader: false,
         address: id.to_owned(),
         labels: [(link::KEY.to_owned(), link.to_owned())].into(),
         os: "linux".to_owned(),

@@ -25,8 +25,8 @@ use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Who, judge};
 use crate::{
-    address_pool, hardware, inheritance, maintenance, node_labels, pinning, prune, reconnect, volumes,
-    workloads,
+    address_pool, hardware, inheritance, maintenance, node_labels, pinning, prune, reconnect, services,
+    volumes, workloads,
 };
 
 /// The flavor of managers or of workers.
@@ -339,6 +339,15 @@ impl Flavors for Nodes {
         if let (true, Health::Healthy, Who::Link(link)) = (self.engines.config.rotate, verdict.health, &who) {
             known.rotate(link).await;
         }
+        if let (Who::Node(_), Some(link), [node]) =
+            (&who, link::derived(&instance.tags), &who.among(&nodes)[..])
+            && node.labels.get(link::KEY) != Some(&link)
+        {
+            // The next health check repeats an attempt that has failed.
+            let _ = node_labels::link(&*known.engine, node, link).await;
+            known.nodes.forget().await;
+            return Ok(verdict);
+        }
         // Only a manager of the Swarm can label a node, and a successor must have its labels before its predecessor is drained.
         if verdict.health == Health::Healthy
             && let Some(node) = who.among(&nodes).into_iter().find(|it| it.state == State::Ready)
@@ -371,11 +380,17 @@ impl Flavors for Nodes {
 
     async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
         let read = Properties::read(properties)?;
-        let schedule = self.engines.of(&read)?.engine.schedule().await?;
+        let engine = &self.engines.of(&read)?.engine;
+        let schedule = engine.schedule().await?;
         if schedule.nodes.is_empty() {
             return Err(not_yet("Docker Engine returned no nodes, not even its own"));
         }
-        Ok(workloads::snapshot(self.role, &read, members, &schedule))
+        let mut statuses = services::statuses(&schedule, jiff::Timestamp::now());
+        // The history is several times larger.
+        if statuses.iter().any(|it| it.is_short() && it.problem.is_empty()) {
+            statuses = services::statuses(&engine.history().await?, jiff::Timestamp::now());
+        }
+        Ok(Snapshot { services: Some(statuses), ..workloads::snapshot(self.role, &read, members, &schedule) })
     }
 
     async fn volumes(
@@ -420,8 +435,8 @@ impl Flavors for Nodes {
     /// An instance without a link is known only by its address, which its successor may have by now.
     async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         match Who::is(instance) {
-            Who::Link(_) => self.drain(properties, instance).await,
-            Who::Address(_) | Who::Node(_) | Who::Nobody => Ok(()),
+            Who::Link(_) | Who::Node(_) => self.drain(properties, instance).await,
+            Who::Address(_) | Who::Nobody => Ok(()),
         }
     }
 

@@ -48,6 +48,7 @@ mod rotation;
 mod routes;
 mod script;
 mod scripts;
+mod services;
 mod storage;
 mod tls;
 mod token;

@@ -55,7 +55,8 @@ impl Link {
 /// The link of an instance: its tag, or else what it must have been. Of an instance that is not listed any more, only
 /// its slot is known.
 pub(crate) fn of(tags: &Tags) -> Option<String> {
-    tags.get(KEY).cloned().or_else(|| derived(tags))
+    // An adopted machine may have the tag from an earlier life under InfraKit.
+    tags.get(KEY).filter(|_| !tags.contains_key(tags::SWARM_NODE)).cloned().or_else(|| derived(tags))
 }
 
 /// Whether these are the labels of the engine that has created its Swarm.
@@ -85,7 +86,7 @@ pub(crate) fn after(tags: &Tags) -> Vec<String> {
 }
 
 /// A slot has one instance of each generation.
-fn derived(tags: &Tags) -> Option<String> {
+pub(crate) fn derived(tags: &Tags) -> Option<String> {
     derived_of(tags, tags.get(tags::GENERATION)?)
 }
 

@@ -1,10 +1,9 @@
 //! What a node's maintenance means for its services. The node's labels hold the state, so that another leader can continue.
 
-use std::time::Duration;
-
-use bollard::models::{Service, Task, TaskSpecRestartPolicyConditionEnum as RestartCondition};
+use bollard::models::{Service, Task};
 
 use crate::engine::{Availability, Node, NodeSpec, Schedule, State};
+use crate::services::{has_just_started, is_long_running, latest_error, replicas};
 use crate::workloads::is_wanted;
 use crate::{convert, pinning, storage};
 
@@ -12,8 +11,6 @@ use crate::{convert, pinning, storage};
 const RAN: &str = "infrakit_ran";
 /// The label with the `ForceUpdate` counter of each service that has to be moved before the drain.
 const TO_MOVE: &str = "infrakit_to_move";
-/// How long a task must have run, so that a program that crashes at its start is noticed.
-const MIN_UPTIME: Duration = Duration::from_secs(3);
 
 /// Writes the labels for a maintenance that begins.
 pub(crate) fn record(schedule: &Schedule, node: &Node, spec: &mut NodeSpec) {
@@ -93,7 +90,8 @@ pub(crate) fn only_bound_tasks_wait(schedule: &Schedule, node: &Node) -> bool {
 pub(crate) fn missing_workload(history: &Schedule, node: &Node, now: jiff::Timestamp) -> Option<String> {
     read(history, node, RAN).into_iter().filter(|(_, before)| *before > 0).find_map(|(service, before)| {
         let problem = problem(history, node, service, before, now)?;
-        let error = latest_error(history, service).map(|it| format!(": {it}")).unwrap_or_default();
+        let tasks = history.tasks.iter().filter(|it| it.service_id == service.id);
+        let error = latest_error(tasks).map(|it| format!(": {it}")).unwrap_or_default();
         Some(format!("service `{}` {problem}{error}", convert::name(service)))
     })
 }
@@ -116,38 +114,14 @@ fn problem(
             || pinning::admitting_nodes(history, service).iter().any(|it| it.id == node.id);
         return is_due.then(|| format!("does not run on the node {}", node.hostname));
     }
-    let is_new =
-        |task: &&Task| changed_at(task).is_some_and(|at| now.duration_since(at).unsigned_abs() < MIN_UPTIME);
-    here.iter().any(is_new).then(|| format!("has only just started on the node {}", node.hostname))
-}
-
-/// The error of a current task, or else of the latest task that failed.
-fn latest_error<'a>(history: &'a Schedule, service: &Service) -> Option<&'a str> {
-    let error = |task: &'a Task| task.status.as_ref()?.err.as_deref().filter(|it| !it.is_empty());
-    let failed = history.tasks.iter().filter(|it| it.service_id == service.id && error(it).is_some());
-    failed.max_by_key(|it| (is_wanted(it), changed_at(it))).and_then(error)
-}
-
-fn changed_at(task: &Task) -> Option<jiff::Timestamp> {
-    task.status.as_ref()?.timestamp.as_ref()?.to_string().parse().ok()
+    here.iter()
+        .any(|task| has_just_started(task, now))
+        .then(|| format!("has only just started on the node {}", node.hostname))
 }
 
 fn fits_elsewhere(schedule: &Schedule, service: &Service, node: &Node) -> bool {
     let takes_tasks = |it: &Node| it.state != State::Down && it.spec.availability == Availability::Active;
     pinning::admitting_nodes(schedule, service).into_iter().any(|it| it.id != node.id && takes_tasks(it))
-}
-
-/// False for a job, and for a service whose tasks Swarm does not restart.
-fn is_long_running(service: &Service) -> bool {
-    let mode = service.spec.as_ref().and_then(|it| it.mode.as_ref());
-    let restart = convert::task_template(service).and_then(|it| it.restart_policy.as_ref()?.condition);
-    mode.is_none_or(|it| it.replicated_job.is_none() && it.global_job.is_none())
-        && restart != Some(RestartCondition::NONE)
-}
-
-/// `None` unless the service is replicated.
-fn replicas(service: &Service) -> Option<u64> {
-    service.spec.as_ref()?.mode.as_ref()?.replicated.as_ref()?.replicas?.try_into().ok()
 }
 
 fn wanted_tasks<'a>(schedule: &'a Schedule, service: &Service) -> impl Iterator<Item = &'a Task> {

@@ -66,6 +66,13 @@ pub(crate) async fn apply(engine: &dyn Engine, node: &Node, declared: &Labels) -
     Ok(())
 }
 
+/// Gives an adopted node the link that its engine lacks. Only the link finds the node after its machine is lost.
+pub(crate) async fn link(engine: &dyn Engine, node: &Node, link: String) -> Result<(), Error> {
+    let mut spec = node.spec.clone();
+    spec.labels.insert(crate::link::KEY.to_owned(), link);
+    Ok(engine.update(&node.id, node.version, &spec).await?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,7 +16,8 @@ choose_update() {
 prepare() {
   [ "$(docker info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}' 2>/dev/null)" != true ] ||
     give_up "a restart of Docker would lock this manager; run \`docker swarm update --autolock=false\` for the time of the update"
-  [ -z "$config" ] || check_data_keys
+  # An adopted machine has keys of its own, which the agent leaves in the file.
+  [ -z "$config" ] || [ -e step-adopted ] || check_data_keys
   # An earlier version would reject the settings that only the new version knows.
   if has_version; then [ -z "$config" ] || validate_config; return; fi
   current=$(installed "$package" | sed 's/.*=//')

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use spi::Verdict;
-use types::{Description, Health};
+use types::{Description, Health, tags};
 
 use crate::engine::{Node, Role, State};
 use crate::link;
@@ -14,7 +14,7 @@ use crate::link;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Who {
     Link(String),
-    /// Of an instance that was not made here, such as one that was adopted: its logical id.
+    /// Of an instance that was not made here, and has no tag with its node: its logical id.
     Address(IpAddr),
     /// This node, whatever it was.
     Node(String),
@@ -24,6 +24,9 @@ pub(crate) enum Who {
 
 impl Who {
     pub(crate) fn is(instance: &Description) -> Self {
+        if let Some(node) = instance.tags.get(tags::SWARM_NODE) {
+            return Who::Node(node.clone());
+        }
         let address = || instance.logical_id.as_ref().and_then(|id| id.as_str().parse().ok());
         match link::of(&instance.tags) {
             Some(link) => Who::Link(link),
@@ -54,6 +57,7 @@ impl Who {
 pub(crate) struct NodeIndex<'a> {
     nodes: &'a [Node],
     by_link: HashMap<&'a str, Vec<&'a Node>>,
+    by_id: HashMap<&'a str, &'a Node>,
 }
 
 impl<'a> NodeIndex<'a> {
@@ -64,13 +68,14 @@ impl<'a> NodeIndex<'a> {
                 by_link.entry(link).or_default().push(node);
             }
         }
-        Self { nodes, by_link }
+        Self { nodes, by_link, by_id: nodes.iter().map(|it| (it.id.as_str(), it)).collect() }
     }
 
     pub(crate) fn nodes_of(&self, instance: &Description) -> Vec<&'a Node> {
         match Who::is(instance) {
             Who::Link(link) => self.by_link.get(link.as_str()).cloned().unwrap_or_default(),
-            who @ (Who::Address(_) | Who::Node(_) | Who::Nobody) => who.among(self.nodes),
+            Who::Node(id) => Vec::from_iter(self.by_id.get(id.as_str()).copied()),
+            who @ (Who::Address(_) | Who::Nobody) => who.among(self.nodes),
         }
     }
 

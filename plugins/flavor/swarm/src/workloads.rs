@@ -9,7 +9,7 @@ pub(crate) mod placement;
 use std::collections::HashMap;
 
 use bollard::models::{Task, TaskState};
-use spi::workloads::{self, Labels, Snapshot, Workload};
+use spi::workloads::{self, Labels, NodeFacts, Snapshot, Workload};
 use types::Description;
 
 use crate::engine::{Availability, Node, Role, Schedule, State};
@@ -56,10 +56,31 @@ pub(crate) fn snapshot(
             taints: Vec::new(),
             capacity: node.resources.clone(),
             workloads: assigned.remove(node.id.as_str()).unwrap_or_default(),
+            facts: Some(facts(node)),
         }
     };
     let nodes: Vec<_> = schedule.nodes.iter().map(translate).collect();
-    Snapshot { template: template(role, properties, &nodes), nodes, pending }
+    Snapshot { template: template(role, properties, &nodes), nodes, pending, ..Snapshot::default() }
+}
+
+fn facts(node: &Node) -> NodeFacts {
+    let mut labels = node.spec.labels.clone();
+    labels.retain(|name, _| !name.starts_with("infrakit_"));
+    NodeFacts {
+        name: node.hostname.clone(),
+        // A manager that has connected to itself reports 0.0.0.0.
+        address: node
+            .manager
+            .as_ref()
+            .and_then(|it| it.address.rsplit_once(':'))
+            .map_or(node.address.as_str(), |it| it.0)
+            .to_owned(),
+        state: format!("{:?}", node.state),
+        availability: format!("{:?}", node.spec.availability),
+        is_leader: node.is_leader,
+        version: node.engine_version.clone(),
+        labels,
+    }
 }
 
 /// A task that is being stopped needs no place: its successor, if any, is listed already.

@@ -1,6 +1,7 @@
 //! AWS's part of the kind `cluster`.
 
 mod add_ons;
+mod existing;
 mod layout;
 mod lookups;
 mod pins;
@@ -8,7 +9,7 @@ mod roles;
 mod service_resources;
 
 use blueprint::cloud_controller::{self, ServiceResources};
-use blueprint::{Blueprint, Cluster, Features, Layout, PluginSettings, async_trait, wrong};
+use blueprint::{Blueprint, Cluster, ExistingMachine, Features, Layout, PluginSettings, async_trait, wrong};
 use spi::{Error, Setup};
 
 use crate::account::Account;
@@ -50,9 +51,11 @@ impl Blueprint for ClusterBlueprint {
 
     fn plugin(&self, name: &str, cluster: &Cluster) -> Result<PluginSettings, Error> {
         let region = region(cluster)?;
+        // The managers of an adopted cluster have no resources, and so need no permissions for any.
+        let types = if cluster.adopted.is_some() { &TYPES[..1] } else { &TYPES };
         let options = [
             ("region", region.to_owned()),
-            ("types", TYPES.join(",")),
+            ("types", types.join(",")),
             ("iam-path", roles::path(name, region)),
         ];
         if let Some((key, _)) = options.iter().find(|it| cluster.provider.options.contains_key(it.0)) {
@@ -68,7 +71,7 @@ impl Blueprint for ClusterBlueprint {
             provider.files.contains_key("ca-file") || provider.options.contains_key("ca-file");
         let local_options = std::iter::once("profile").chain((!has_authority).then_some("ca-file"));
         Ok(PluginSettings {
-            types: TYPES.map(|it| format!("aws/{it}")).into(),
+            types: types.iter().map(|it| format!("aws/{it}")).collect(),
             options: options.map(|(key, value)| (key.to_owned(), value)).into(),
             manager_options: local_options.map(|it| (it.to_owned(), String::new())).collect(),
             ..PluginSettings::default()
@@ -100,6 +103,10 @@ impl Blueprint for ClusterBlueprint {
         }
         cluster.resolved = lookups::resolve(&connect(setup)?.api, region(cluster)?, cluster).await?;
         Ok(())
+    }
+
+    async fn existing_machines(&self, _: &str, setup: &Setup) -> Result<Option<Vec<ExistingMachine>>, Error> {
+        existing::machines(&connect(setup)?.api).await.map(Some)
     }
 
     async fn prepare(&self, _: &str, cluster: &Cluster, setup: &Setup) -> Result<(), Error> {

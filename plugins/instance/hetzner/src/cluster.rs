@@ -2,14 +2,15 @@
 
 mod add_ons;
 mod catalog;
+mod existing;
 mod hcloud_context;
 mod service_resources;
 
 use blueprint::cloud_controller::{self, ServiceResources};
 use blueprint::{
-    Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, FIREWALL, Features, KUBERNETES_PORT, LOAD_BALANCER,
-    Layout, Machines, NodePool, Offer, PluginSettings, SavedLogin, add_fallback_types, api_ports,
-    async_trait, group_name, reference, wrong,
+    Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, ExistingMachine, FIREWALL, Features, KUBERNETES_PORT,
+    LOAD_BALANCER, Layout, Machines, NodePool, Offer, PluginSettings, SavedLogin, add_fallback_types,
+    api_ports, async_trait, group_name, reference, wrong,
 };
 use cloud::Settings;
 use serde_json::{Map, Value, json};
@@ -77,6 +78,14 @@ impl Blueprint for ClusterBlueprint {
         catalog::offers(&connect(setup)?, location).await
     }
 
+    async fn existing_machines(
+        &self,
+        operator_key: &str,
+        setup: &Setup,
+    ) -> Result<Option<Vec<ExistingMachine>>, Error> {
+        existing::machines(&connect(setup)?, operator_key).await.map(Some)
+    }
+
     fn service_resources(
         &self,
         name: &str,
@@ -89,6 +98,11 @@ impl Blueprint for ClusterBlueprint {
     }
 
     fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
+        if cluster.adopted.is_some() {
+            let machines =
+                cluster.pools().map(|pool| Ok((pool.name.clone(), machines(name, cluster, pool)?)));
+            return Ok(Layout { machines: machines.collect::<Result<_, Error>>()?, ..Layout::default() });
+        }
         ranges::check_network("Provider.Network", cluster.provider.network().into())?;
         let mut layout = Layout { warnings: Vec::from_iter(check_size(cluster)?), ..Layout::default() };
         let mut add = |resource: &str, subtype: &str, properties: Value| {
@@ -191,25 +205,29 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
         return Err(wrong(&pool.path("Architecture"), what, "remove the field, or choose another Type"));
     }
     catalog::check_types(cluster, pool)?;
+    let mut properties = json!({ "server_type": pool.machine_type, "image": catalog::image(cluster, pool)?, "location": cluster.provider.location, });
+    let mut flavor = json!({"BootService": {"Architecture": architecture}});
+    if cluster.adopted.is_some() {
+        add_fallback_types(&mut properties, pool);
+        // The user's cloud controller finds a server by the name of its Node.
+        if cluster.is_kubernetes() {
+            properties["name_tag"] = tags::KUBERNETES_NODE.into();
+        }
+        return Ok(Machines { properties, flavor });
+    }
     let id = |resource: &str| reference(name, &format!("{resource}/ID"));
+    properties["networks"] = json!([id("network")]);
+    properties["require_private_address"] = true.into();
     // The firewalls are part of a server's creation. With a label selector, they would apply some seconds later.
-    let mut properties = json!({
-        "server_type": pool.machine_type,
-        "image": catalog::image(cluster, pool)?,
-        "location": cluster.provider.location,
-        "networks": [id("network")],
-        "require_private_address": true,
-        "firewalls": [id(FIREWALL)],
-        "ssh_keys": [reference(name, "root-key/Properties/name")],
-    });
+    properties["firewalls"] = json!([id(FIREWALL)]);
+    properties["ssh_keys"] = json!([reference(name, "root-key/Properties/name")]);
     add_fallback_types(&mut properties, pool);
     if pool.is_control_plane() {
         properties["firewalls"] = json!([id(FIREWALL), id(API_FIREWALL)]);
         properties["placement_group"] = id("placement").into();
     }
-    let mut flavor = json!({"BootService": {"Architecture": architecture}});
     if cloud_controller::is_enabled(cluster) {
-        properties["name_tag"] = "infrakit.kubernetes.node".into();
+        properties["name_tag"] = tags::KUBERNETES_NODE.into();
         flavor["CloudProvider"] = "hetzner".into();
         if pool.is_control_plane() {
             flavor["AddOns"] = add_ons::of(name, cluster);

@@ -34,6 +34,7 @@ pub(crate) const LOCATIONS: Collection = Collection("/locations");
 pub(crate) const NETWORKS: Collection = Collection("/networks");
 pub(crate) const SERVERS: Collection = Collection("/servers");
 pub(crate) const SERVER_TYPES: Collection = Collection("/server_types");
+pub(crate) const SSH_KEYS: Collection = Collection("/ssh_keys");
 
 impl Collection {
     /// The field of a reply that has a single item, such as `load_balancer`.

@@ -57,7 +57,7 @@ impl Blueprint for ClusterBlueprint {
     }
 
     async fn resolve(&self, name: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {
-        if cluster.resolved.contains_key(CHECKED) {
+        if cluster.resolved.contains_key(CHECKED) || cluster.adopted.is_some() {
             return Ok(());
         }
         let hosts = checked(cluster)?;
@@ -185,7 +185,7 @@ fn node_address(cluster: &Cluster, host: &DeclaredHost, path: &str) -> Result<Ip
     // The managers also connect to the SSH addresses, and the cluster's own routes would hide those.
     let all =
         host.private_address.iter().chain([&host.address]).chain(host.jump.iter().map(|it| &it.address));
-    for address in all.filter_map(|it| it.parse::<Ipv4Addr>().ok()) {
+    for address in all.filter_map(|it| it.parse::<Ipv4Addr>().ok()).filter(|_| cluster.adopted.is_none()) {
         if let Some((field, range)) =
             cluster.orchestrator.ranges().into_iter().find(|(_, it)| it.contains(&address))
         {

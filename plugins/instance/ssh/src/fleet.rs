@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use spi::{Class, Error};
-use types::tags::Tags;
+use types::tags::{self, Tags};
 use types::{InstanceId, Millis};
 
 use crate::failure::HostFailure;
@@ -159,9 +159,35 @@ impl Fleet {
     }
 
     pub(crate) async fn label(&mut self, id: &InstanceId, labels: Tags) -> Result<(), Error> {
+        if self.member(id).is_err() && labels.get(tags::ORIGIN).is_some_and(|it| it == tags::ADOPTED) {
+            return self.adopt(id, labels).await;
+        }
         let (at, mut claim) = self.member(id)?;
         claim.tags.extend(labels);
         self.change(at, claim).await
+    }
+
+    /// Claims a host that is a node already, for `infrakit cluster adopt`. Nothing boots, and a later reset makes the host leave its cluster.
+    async fn adopt(&mut self, id: &InstanceId, tags: Tags) -> Result<(), Error> {
+        let part = if tags.contains_key(tags::KUBERNETES_NODE) { "kubernetes" } else { "swarm" };
+        let claim = Claim { key: tags::ADOPTED.to_owned(), phase: ClaimPhase::InUse, logical_id: None, tags };
+        let at = self.hosts.iter().position(|it| claim.id(&it.declared.name) == *id);
+        let at = at.ok_or_else(|| Error::not_found(format!("no host has the member `{id}`")))?;
+        if self.record(at).claim.is_some() {
+            return Err(Error::new(
+                Class::Conflict,
+                format!("host `{}` has another member", self.hosts[at].declared.name),
+            ));
+        }
+        let record = self.next_record(at, Some(claim));
+        let host = &mut self.hosts[at];
+        let expected = host.report.record.version.to_string();
+        host.update(&["adopt", &expected, &record.to_line(), part]).await;
+        if !host.answers() || host.report.record != record {
+            return Err(self.unsure(at));
+        }
+        self.announce(at, &record).await;
+        Ok(())
     }
 
     /// Begins the restart of a member's host. The managers do not repeat a restart whose outcome is unknown, so the error is

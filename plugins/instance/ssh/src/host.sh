@@ -57,7 +57,7 @@ obstacle() {
         /var/lib/infrakit{,-boot}/*; do
         [ -e "$path" ] || continue
         echo "obstacle it already belongs to a cluster, because $path exists; remove it from the hosts file," \
-            "or first back up that cluster, which loses its services and secrets when its last manager leaves"
+            "or adopt that cluster with \`infrakit cluster init FILE --from-cluster ssh://USER@HOST\`"
         return
     done
 }
@@ -117,6 +117,26 @@ report() {
     resume
 }
 
+new_member() {
+  rm -rf --one-file-system $member
+  mkdir $member
+  : >$member/log
+  head -c 1M /dev/zero >$member/reserve
+  record_baseline
+}
+
+adopt() { # expected version, record, the part that the host runs
+  lock
+  [[ $version = "$1" && $job = free ]] || { resume; return; }
+  new_member
+  forget_membership
+  echo "$3 boot" >$member/parts
+  find $member ! -type l -exec sync {} +
+  write_durably $state/record "$2"
+  read_record
+  resume
+}
+
 swap() { # expected version, record, boot script, reset script
     local next
     lock
@@ -125,14 +145,10 @@ swap() { # expected version, record, boot script, reset script
     [ "$next" != reset ] || rm -f $member/reserve
     if [[ $job = free && $next = boot ]]; then
         [ -z "$(obstacle)" ] || { resume; return; }
-        rm -rf --one-file-system $member
-        mkdir $member
-        printf %s "$3" >$member/boot
-        printf %s "$4" >$member/reset
-        chmod 700 $member/boot
-        : >$member/log
-        head -c 1M /dev/zero >$member/reserve
-        record_baseline
+        new_member
+    printf %s "$3" >$member/boot
+    printf %s "$4" >$member/reset
+    chmod 700 $member/boot
         find $member ! -type l -exec sync {} +
     fi
     write_durably $state/record "$2"

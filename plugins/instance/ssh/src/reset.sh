@@ -72,6 +72,17 @@ record_baseline() {
     ls /sys/class/net >"$before/links"
 }
 
+# Takes what makes an adopted host a node out of its baseline, so that a reset removes it. The host's own software stays.
+forget_membership() {
+  local before=$member/before list
+  grep -zvE '^/(etc/kubernetes|var/lib/(kubelet|etcd|cni|infrakit[^/]*)|run/flannel|etc/cni/net.d)/' "$before/paths" >"$before/kept" || :
+  mv "$before/kept" "$before/paths"
+  for list in mounts links; do
+    grep -vE '^/(var/lib/kubelet/|run/netns/cni-)|^(cni0|veth|flannel|cilium_|vxlan.*calico|kube-|docker_gwbridge)' "$before/$list" >"$before/kept" || :
+    mv "$before/kept" "$before/$list"
+  done
+}
+
 # Debian 12's cp fails with `--parents` and an absolute path if it also preserves attributes.
 copy_below() { # directory, absolute path, options of cp
     mkdir -p "$1${2%/*}" && cp "$3" "$2" "$1$2"

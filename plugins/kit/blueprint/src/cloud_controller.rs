@@ -20,7 +20,7 @@ pub fn record_at_creation(cluster: &mut Cluster) {
 
 /// Judges by the file alone, which is all that is known of a dead cluster.
 pub fn may_be_enabled(cluster: &Cluster) -> bool {
-    cluster.is_kubernetes() && cluster.cloud_controller != Some(false)
+    cluster.is_kubernetes() && cluster.cloud_controller != Some(false) && cluster.adopted.is_none()
 }
 
 /// Whether the cluster was created with a cloud controller.

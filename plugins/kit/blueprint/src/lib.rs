@@ -86,6 +86,16 @@ pub trait Blueprint: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// The machines of the account, from which `cluster init --from-cluster` writes a file. `None` if it cannot adopt any.
+    /// `operator_key` is the base64 part of the operator's public SSH key.
+    async fn existing_machines(
+        &self,
+        _operator_key: &str,
+        _setup: &Setup,
+    ) -> Result<Option<Vec<ExistingMachine>>, Error> {
+        Ok(None)
+    }
+
     /// Which of [`Blueprint::offers`] a pool asks for.
     fn choice(&self, cluster: &Cluster, pool: &NodePool) -> Option<TypeChoice> {
         pool.machine_type.as_ref()?;
@@ -121,6 +131,29 @@ pub trait Blueprint: Send + Sync {
     fn login(&self, _cluster: &Cluster, _instance: &Description) -> Option<SshLogin> {
         None
     }
+}
+
+/// A machine that the user has created, as a cluster's file needs it to create a similar one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ExistingMachine {
+    /// Its ID as an instance of the provider's plugin.
+    pub id: String,
+    /// The private ones first.
+    pub addresses: Vec<String>,
+    /// The ID of its private network.
+    pub network: String,
+    /// For `Provider.Location`.
+    pub location: String,
+    /// For a pool's `Type`.
+    pub machine_type: String,
+    /// For a pool's `Image`, if the provider still has the image.
+    pub image: Option<String>,
+    /// For a pool's `Properties`.
+    pub properties: Value,
+    /// An entry of the list `Subnets` in those properties, which the machines of one pool need not share.
+    pub subnet: Option<String>,
+    /// The variables that a manager on this machine needs in `Provider.Environment`, because the machine has no role.
+    pub variables: &'static [&'static str],
 }
 
 /// Credentials from the configuration of a provider's command line.

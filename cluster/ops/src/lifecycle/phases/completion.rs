@@ -4,7 +4,7 @@ use crate::access::credentials;
 use crate::control_plane::repair;
 use crate::lifecycle::growth;
 use crate::lifecycle::run::{Run, provided};
-use crate::lifecycle::runner::{Phase, PhaseResult};
+use crate::lifecycle::runner::{Phase, PhaseResult, Progress};
 use crate::login::session::Session;
 use crate::managers::requests;
 use crate::spec::update::stored;
@@ -19,17 +19,32 @@ pub(super) const SAVE_BACKUP_KEY: Phase<Run> =
         .done_if(|progress| progress.file.cluster.backups.is_none());
 
 pub(super) const AWAIT_MACHINES: Phase<Run> =
-    Phase::new("waiting for the other machines", |run| Box::pin(await_machines(run)));
+    Phase::new("waiting for the other machines", |run| Box::pin(await_machines(run))).done_if(is_observed);
 
 /// This precedes the test, because the operator needs access to examine a failure.
 pub(super) const SAVE_ACCESS: Phase<Run> =
     Phase::new("configuring the clients on this machine", |run| Box::pin(save_access(run)));
 
-pub(super) const TEST: Phase<Run> = Phase::new("running a test workload", |run| Box::pin(test(run)));
+pub(super) const TEST: Phase<Run> =
+    Phase::new("running a test workload", |run| Box::pin(test(run))).done_if(is_observed);
 
 /// After a restore too: if it went back to an earlier backup, the latest one has the data that the operator discarded.
 pub(super) const BACK_UP: Phase<Run> = Phase::new("taking a backup", |run| Box::pin(back_up(run)))
     .done_if(|progress| progress.applied.cluster.backups.is_none());
+
+/// This comes last, so that a broken service keeps no other phase from running.
+pub(super) const AWAIT_SERVICES: Phase<Run> =
+    Phase::new("waiting for the services", |run| Box::pin(await_services(run))).done_if(is_observed);
+
+/// A recovery of such a cluster only repairs its quorums.
+fn is_observed(progress: &Progress<'_>) -> bool {
+    progress.applied.cluster.is_observed()
+}
+
+async fn await_services(run: &mut Run) -> PhaseResult {
+    Ok(growth::await_services(&provided(run.session.as_ref()).client, &run.file, run.until, &mut run.steps)
+        .await?)
+}
 
 async fn log_in(run: &mut Run) -> PhaseResult {
     let Run { file, account, record, steps, has_replaced_seed, .. } = run;

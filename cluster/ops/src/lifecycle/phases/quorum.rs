@@ -12,6 +12,7 @@ use crate::lifecycle::run::{Run, provided};
 use crate::lifecycle::runner::{Phase, PhaseResult};
 use crate::login::check_is_founded;
 use crate::login::session::Session;
+use crate::spec::update::stored;
 
 pub(super) const REMOVE_OTHERS: Phase<Run> =
     Phase::new("removing the other control-plane machines", |run| Box::pin(remove_others(run)));
@@ -64,6 +65,7 @@ async fn log_in(run: &mut Run) -> PhaseResult {
             session.order(id, Order::Preserve).await?;
         }
     }
+    run.applied = Some(stored(&session.client, &run.file.name).await?.0);
     run.session = Some(session);
     // The new machines get the whole timeout.
     run.until = Instant::now() + run.timeout;

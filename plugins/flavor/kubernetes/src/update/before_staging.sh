@@ -8,6 +8,12 @@ changes_version() { [ "$installed" != "$version" ]; }
 upgrades_control_plane() {
   $is_control_plane && changes_version && printf '%s\n' "$installed" "$version" | sort -VC
 }
+# An adopted machine keeps its own unit for the kubelet, so its programs stay where they are.
+machine_path=$PATH
+destination_of() {
+  # `kubeadm` is also a function.
+  [ -e "$state/adopted" ] && (unset -f "$1" && PATH=$machine_path command -v "$1") || echo "/usr/local/bin/$1"
+}
 if changes_version; then
   for other in "$staging"/*; do [ "$other" = "$bin" ] || rm -rf "$other"; done
   PATH=$bin:$PATH

@@ -50,12 +50,16 @@ upgrade_control_plane() {
 
 # The kubelet comes last, because its version tells a repeat whether the upgrade is complete.
 move_programs() {
-  sed "s|^ExecStart=[^ ]*/kubelet |ExecStart=/usr/local/bin/kubelet |" "$kubelet_unit" |
+  [ -e "$state/adopted" ] || sed "s|^ExecStart=[^ ]*/kubelet |ExecStart=/usr/local/bin/kubelet |" "$kubelet_unit" |
     write_file "$kubelet_unit" "$(stat -c %a "$kubelet_unit")"
   for program in kubeadm kubectl kubelet; do
-    [ ! -e "$bin/$program" ] || mv "$bin/$program" /usr/local/bin/
+    [ -e "$bin/$program" ] || continue
+    destination=$(destination_of $program)
+    # An update of the package would bring the old minor version back.
+    ! dpkg-query -S "$destination" >/dev/null 2>&1 || apt-mark hold $program >/dev/null
+    mv "$bin/$program" "$destination"
+    sync "${destination%/*}"
   done
-  sync /usr/local/bin
   hash -r
 }
 
@@ -101,8 +105,13 @@ wait_for_api_server() {
 
 # instance-config.yaml stays after a failure. kubeadm 1.34 moves an annotation of the Node into it, and needs one of the two.
 save $kubelet_config /var/lib/kubelet/kubeadm-flags.env "$kubelet_unit"
-! changes_version || save /usr/local/bin/kubeadm /usr/local/bin/kubectl /usr/local/bin/kubelet
+! changes_version || save "$(destination_of kubeadm)" "$(destination_of kubectl)" "$(destination_of kubelet)"
 restore_on_failure kubelet.service
+# kubeadm would give an adopted machine the cluster's settings in place of its own. The name sorts before that of the declared ones.
+own_settings=$dir/patches/kubeletconfiguration!own+merge.yaml
+if [ -e "$state/adopted" ] && { [ ! -e "$own_settings" ] || ! grep -qs '"' "$dir"/patches/kubeletconfiguration-infrakit*; }; then
+  write_file "$own_settings" 600 <$kubelet_config
+fi
 if upgrades_control_plane; then
   upgrade_control_plane
 elif changes_version && ! $is_control_plane; then

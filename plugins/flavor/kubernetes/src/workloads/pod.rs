@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{self as core, Container, Pod, PodAffinityTerm, PodSpec};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::core::{Selector, SelectorExt};
 use spi::workloads::{Amounts, PODS, Toleration, Workload};
@@ -25,6 +26,17 @@ pub(crate) struct PodSummary {
     workload: Workload,
     /// Its volume claims, as `NAMESPACE/NAME`.
     claims: Vec<String>,
+    /// The kind of its service.
+    pub(super) owner_kind: String,
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) readiness: Readiness,
+}
+
+pub(super) enum Readiness {
+    Since(Timestamp),
+    /// With the reason, if the pod has one.
+    Unready(String),
+    Terminating,
 }
 
 impl PodSummary {
@@ -32,6 +44,9 @@ impl PodSummary {
         let spec = pod.spec.as_ref().ok_or("it has no spec")?;
         let namespace = pod.namespace().unwrap_or_default();
         let exclusions = anti_affinity(spec).filter_map(|it| exclusion(pod, it));
+        let (owner_kind, service) = owner(pod)
+            .map(|(kind, name)| (kind.to_owned(), format!("{namespace}/{name}")))
+            .unwrap_or_default();
         let workload = Workload {
             name: format!("{namespace}/{}", pod.name_any()),
             requests: requests(pod, spec)?,
@@ -40,10 +55,23 @@ impl PodSummary {
             limits: host_ports(spec).chain(exclusions).map(|key| (key, 1)).collect(),
             daemon: belongs_to_node(pod),
             pinned: pinned(pod, spec).unwrap_or_default(),
+            service,
+            blocked_by: String::new(),
         };
         let claims = spec.volumes.iter().flatten().filter_map(|it| it.persistent_volume_claim.as_ref());
         let claims = claims.map(|it| format!("{namespace}/{}", it.claim_name)).collect();
-        Ok(Self { placement: placement(pod, spec), workload, claims })
+        Ok(Self {
+            placement: placement(pod, spec),
+            workload,
+            claims,
+            owner_kind,
+            labels: pod.labels().clone(),
+            readiness: readiness(pod),
+        })
+    }
+
+    pub(super) fn service(&self) -> &str {
+        &self.workload.service
     }
 
     /// The workload, restricted to the Nodes that can reach its volumes.
@@ -78,6 +106,37 @@ fn placement(pod: &Pod, spec: &PodSpec) -> Placement {
     } else {
         Placement::Unschedulable
     }
+}
+
+/// The kind and the name of the pod's controller. A Deployment names its ReplicaSets after itself and the hash of their template.
+fn owner(pod: &Pod) -> Option<(&str, &str)> {
+    let owner = pod.owner_references().iter().find(|it| it.controller == Some(true))?;
+    let hash = pod.labels().get("pod-template-hash").filter(|_| owner.kind == "ReplicaSet");
+    let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
+    Some(deployment.map_or((&owner.kind, &owner.name), |name| ("Deployment", name)))
+}
+
+fn readiness(pod: &Pod) -> Readiness {
+    if pod.metadata.deletion_timestamp.is_some() {
+        return Readiness::Terminating;
+    }
+    let condition = |name: &str| pod.status.as_ref()?.conditions.as_ref()?.iter().find(|it| it.type_ == name);
+    if let Some(ready) = condition("Ready").filter(|it| it.status == "True") {
+        return Readiness::Since(ready.last_transition_time.as_ref().map(|it| it.0).unwrap_or_default());
+    }
+    let containers = pod
+        .status
+        .iter()
+        .flat_map(|it| it.init_container_statuses.iter().chain(&it.container_statuses).flatten());
+    let mut waiting = containers.filter_map(|it| it.state.as_ref()?.waiting.as_ref());
+    let of_container =
+        waiting.find_map(|it| Some(format!("{}: {}", it.reason.as_ref()?, it.message.as_ref()?)));
+    let of_condition = || {
+        ["PodScheduled", "Ready"]
+            .into_iter()
+            .find_map(|it| condition(it).filter(|it| it.status != "True")?.message.clone())
+    };
+    Readiness::Unready(of_container.or_else(of_condition).unwrap_or_default())
 }
 
 fn is_sidecar(container: &Container) -> bool {

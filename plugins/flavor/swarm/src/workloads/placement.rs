@@ -39,6 +39,8 @@ pub(crate) fn workload(task: &Task, service: Option<&Service>) -> Workload {
         requests: reservations.map(|it| convert::amounts(it, u64::div_ceil)).unwrap_or_default(),
         selectors,
         limits,
+        service: service_name.to_owned(),
+
         // The slots of a replicated job start at 0.
         daemon: slot.is_none() && task.job_iteration.is_none(),
         ..Workload::default()

@@ -20,14 +20,16 @@ const EVERYWHERE: &str = "0.0.0.0/0";
 pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, Error> {
     let zones = Vec::from_iter(pins::get(&cluster.resolved, ZONES)?.split(','));
     let mut builder = Builder { name, cluster, layout: Layout::default() };
-    builder.add_network(&zones)?;
-    builder.add_firewalls()?;
-    builder.add("role", "iam-role", roles::control_plane(name, region, cluster));
-    builder.add(
-        "profile",
-        "iam-instanceprofile",
-        json!({"AddRoleToInstanceProfileInput": {"RoleName": id("role")}}),
-    );
+    if cluster.adopted.is_none() {
+        builder.add_network(&zones)?;
+        builder.add_firewalls()?;
+        builder.add("role", "iam-role", roles::control_plane(name, region, cluster));
+        builder.add(
+            "profile",
+            "iam-instanceprofile",
+            json!({"AddRoleToInstanceProfileInput": {"RoleName": id("role")}}),
+        );
+    }
     if cluster.has_load_balancer {
         builder.add_load_balancer(&zones);
     }
@@ -241,7 +243,11 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
             }],
         },
     });
-    if pool.is_control_plane() {
+    if cluster.adopted.is_some() {
+        // The file's `Properties` have the user's own.
+        properties["Subnets"] = json!([]);
+        properties["RunInstancesInput"]["NetworkInterfaces"] = json!([]);
+    } else if pool.is_control_plane() {
         properties["RunInstancesInput"]["IamInstanceProfile"] = json!({"Name": id("profile")});
     }
     blueprint::add_fallback_types(&mut properties, pool);

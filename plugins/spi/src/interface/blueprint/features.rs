@@ -1,7 +1,7 @@
 //! Which fields of a cluster a provider supports.
 
 use serde::{Deserialize, Serialize};
-use types::cluster::Cluster;
+use types::cluster::{Cluster, Orchestrator};
 
 /// What a provider supports. The manual's table is generated from these.
 ///
@@ -59,6 +59,9 @@ impl Features {
         let Cluster { provider, access, .. } = cluster;
         let plugin = provider.plugin.lookup();
         let mut problems = Vec::new();
+        if cluster.adopted.is_some() {
+            problems.extend(unsupported_when_adopted(cluster));
+        }
         let mut check = |path: &str, is_set: bool, support: Support, remedy: &str| match support {
             Required { example } if !is_set => {
                 problems.push(format!("{path}: `{plugin}` needs this field, such as {example}"));
@@ -74,6 +77,7 @@ impl Features {
 
         let hosts = required(self.hosts.then_some("[{name: a, address: 192.0.2.1, host_key: …}]"));
         let sources = match self.requires_sources() {
+            true if cluster.adopted.is_some() => Optional,
             true => Required { example: "[203.0.113.0/24]" },
             false => optional(self.limits_sources()),
         };
@@ -93,6 +97,24 @@ impl Features {
         }
         problems
     }
+}
+
+/// An adopted cluster keeps its own network, firewall and add-ons.
+fn unsupported_when_adopted(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let fields = [
+        ("Access.From", !cluster.access.from.is_empty()),
+        ("Access.PublicPorts", !cluster.access.public_ports.is_empty()),
+        ("ControlPlane.LoadBalancer", cluster.has_load_balancer),
+        ("Provider.Network", cluster.provider.range.is_some()),
+        ("Provider.Mesh", cluster.provider.mesh == Some(true)),
+        ("Kubernetes.CloudController", cluster.cloud_controller == Some(true)),
+        ("Kubernetes.CNI", matches!(cluster.orchestrator, Orchestrator::Kubernetes { has_cni: true, .. })),
+        ("Hardened", cluster.asks_for_hardening),
+    ];
+    let set = fields.into_iter().filter(|(_, is_set)| *is_set);
+    set.map(|(path, _)| {
+        format!("{path}: an adopted cluster keeps its own network, firewall and add-ons; remove this field")
+    })
 }
 
 /// How a provider treats one field.
