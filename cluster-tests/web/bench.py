@@ -10,6 +10,7 @@ import time
 import grpc
 from browser import Tab, chromium
 from lab import Cluster, group
+from simulated_swarm import running_swarm
 
 RUNS = 10
 DASHBOARDS = 100
@@ -65,6 +66,42 @@ def many_groups(browser):
         changes = [("/v1/groups/g0000/scale", 2 + n, f" of {2 + n}") for n in range(RUNS)]
         measure_page(cluster, tab, "5,000 groups", "/groups", "of 5,000", changes)
         tab.context.close()
+
+
+def time_workloads(browser, nodes):
+    """The seconds of each request, with 20 tasks on each node. The pauses keep two requests from sharing a reading."""
+    with running_swarm(workers=nodes - 3, services=nodes * 2) as (operator, _):
+        managers = operator.managers
+        tab = Tab(browser, managers.link())
+        address = tab.page.url.split("#")[0]
+        changed = operator.write({"Workers": {"general": {"Size": nodes - 3, "Properties": {"size": "large"}}}})
+
+        def open_dashboard():
+            tab.page.goto(address, wait_until="commit")
+            return tab.page.evaluate(SHOWN_AT, "example.org/app-0")
+
+        requests = {
+            "`get nodes`": lambda: "vm-1" in managers.run("get", "nodes"),
+            "`get services`": lambda: "app-0" in managers.run("get", "services"),
+            "`plan` that replaces every worker": lambda: "this evicts" in str(managers.attempt("plan", changed)),
+            "the dashboard's first view": open_dashboard,
+        }
+        seconds = {name: [] for name in requests}
+        for name, request in list(requests.items()) * RUNS:
+            tab.page.goto("about:blank")
+            time.sleep(0.7)
+            began = time.time()
+            assert request(), name
+            seconds[name].append(time.time() - began)
+        tab.context.close()
+        return seconds
+
+
+def many_workloads(browser):
+    tenth, whole = time_workloads(browser, 50), time_workloads(browser, 500)
+    for name, seconds in whole.items():
+        row(f"500 nodes and 10,000 tasks: {name}", "1 s", seconds)
+        print(f"| the same, relative to a tenth | 13 | {statistics.median(seconds) / statistics.median(tenth[name]):.1f} |")
 
 
 def hold_dashboards(cluster, token, ready):
@@ -132,7 +169,7 @@ def open_dashboards():
 
 
 if __name__ == "__main__":
-    parts = sys.argv[1:] or ["writes", "members", "groups"]
+    parts = sys.argv[1:] or ["writes", "members", "groups", "workloads"]
     print("| what | must reach | measured |\n|---|---|---|", flush=True)
     if "writes" in parts:
         open_dashboards()
@@ -141,3 +178,5 @@ if __name__ == "__main__":
             large_group(started)
         if "groups" in parts:
             many_groups(started)
+        if "workloads" in parts:
+            many_workloads(started)

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 NAME = "stand-in"
-INTERFACES = ["Instance/0.6.1", "Start/0.1.0", "Flavor/0.1.1", "Scopes/0.1.0", "Balancer/0.1.0"]
 
 
 def boot_tokens_in(user_data):
@@ -17,9 +16,13 @@ def boot_tokens_in(user_data):
 
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
-        body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.reply(self.answer(self.rfile.read(int(self.headers["Content-Length"]))))
+
+    def answer(self, body):
         with self.server.lock:
-            reply = json.dumps(self.server.query() if self.path == "/api/v1/query" else self.server.call(json.loads(body))).encode()
+            return json.dumps(self.server.query() if self.path == "/api/v1/query" else self.server.call(json.loads(body))).encode()
+
+    def reply(self, reply):
         self.send_response(200)
         self.send_header("Content-Length", str(len(reply)))
         self.end_headers()
@@ -31,9 +34,11 @@ class Handler(BaseHTTPRequestHandler):
 
 class StandIn(ThreadingHTTPServer):
     request_queue_size = 128
+    handler = Handler
+    interfaces = ("Instance/0.6.1", "Start/0.1.0", "Flavor/0.1.1", "Scopes/0.1.0", "Balancer/0.1.0")
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
+        super().__init__(("127.0.0.1", 0), self.handler)
         self.url, self.lock, self.numbers = f"http://127.0.0.1:{self.server_port}", threading.Lock(), itertools.count(1)
         self.instances, self.routes, self.backends, self.user_data = {}, {}, {}, {}
         self.load, self.add_ons, self.unhealthy, self.balancer_error = 0, [], set(), None
@@ -42,6 +47,10 @@ class StandIn(ThreadingHTTPServer):
     def boot_tokens(self):
         with self.lock:
             return boot_tokens_in("\n".join(self.user_data.values()))
+
+    def machines(self):
+        with self.lock:
+            return [(it["ID"], it["Tags"], self.user_data[it["ID"]]) for it in self.instances.values()]
 
     def query(self):
         return {"status": "success", "data": {"resultType": "vector", "result": [] if self.load is None else [{"value": [0, str(self.load)]}]}}
@@ -55,10 +64,11 @@ class StandIn(ThreadingHTTPServer):
     def result(self, method, params):
         match method:
             case "Handshake.Hello":
-                return {"Objects": {it: [{"Name": "."}] for it in INTERFACES}}
+                return {"Objects": {it: [{"Name": "."}] for it in self.interfaces}}
             case "Instance.Provision":
                 number, spec = next(self.numbers), params["Spec"]
-                self.instances[f"vm-{number}"] = {"ID": f"vm-{number}", "Tags": spec["Tags"], "Properties": {"Addresses": [f"127.0.1.{number}"]}}
+                address = f"127.0.{1 + number // 256}.{number % 256}"
+                self.instances[f"vm-{number}"] = {"ID": f"vm-{number}", "Tags": spec["Tags"], "Properties": {"Addresses": [address]}}
                 self.user_data[f"vm-{number}"] = spec.get("Init", "")
                 return {"ID": f"vm-{number}"}
             case "Instance.DescribeInstances":
@@ -86,9 +96,9 @@ class StandIn(ThreadingHTTPServer):
 
 
 @contextmanager
-def serving(cluster, *names):
+def serving(cluster, *names, kind=StandIn):
     """Serves as the plugins with these names, or else as `NAME`."""
-    with StandIn() as server:
+    with kind() as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         for name in names or [NAME]:
             (cluster.dir / f"plugins/{name}.listen").write_text(server.url.replace("http", "tcp"))

@@ -65,15 +65,10 @@ def running_cluster(key, open_tab, **instance_properties):
         "Access": {"SSHKey": key},
     }
     with Cluster(1) as managers, serving(managers, NAME, "combo") as provider:
-
-        def machines():
-            with provider.lock:
-                return [(it["ID"], it["Tags"], provider.user_data[it["ID"]]) for it in provider.instances.values()]
-
         operator = BrowserOperator(managers, properties)
         operator.create()
         operator.tab = open_tab(managers.link())
-        pools = Pools(operator, machines)
+        pools = Pools(operator, provider.machines)
         pools.settled()
         yield pools
         assert [it for it in operator.tab.errors if "status of 409" not in it] == []

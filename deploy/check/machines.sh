@@ -149,6 +149,14 @@ suite_cluster_people() {
     cluster_trials hetzner swarm 3+2 rotate old-backup delete
 }
 
+suite_cluster_adoption() {
+    cluster_trials hetzner swarm 3+1 adopt take-over lose-adopted upgrade-adopted release-adopted
+    cluster_trials hetzner kubernetes 3+1 adopt take-over lose-adopted upgrade-adopted release-adopted
+    cluster_trials ssh swarm 3+1 adoption-kills
+    cluster_trials hetzner swarm 1+1 stranded-service release
+    cluster_trials hetzner kubernetes 1+1 release
+}
+
 suite_drills() {
     cluster_trials hetzner kubernetes 3+1 drill
     cluster_trials aws swarm 3+1 drill

@@ -69,6 +69,7 @@ suite cluster-data      all "$CLUSTER_PACKAGES git" 'moto lab vendor-sdks releas
 suite cluster-disasters all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-trials    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-upkeep    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite cluster-adoption  all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-people    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite drills            all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 VM_PACKAGES="$LAB_PACKAGES openssh-client mmdebstrap libfaketime e2fsprogs"

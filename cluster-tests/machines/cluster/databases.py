@@ -8,11 +8,12 @@ import json
 import secrets
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from subprocess import TimeoutExpired
 
 from account import ACCOUNT
 from acknowledgements import PORT, acknowledged
 from running import on
-from support import until
+from support import Failed, until
 from topology import INTERNET, STATE
 
 IMAGE = "busybox:1.37"
@@ -142,6 +143,11 @@ class Databases:
     def give_up(self, *roles):
         """The trial consents to the loss of these databases, or of all. Their rows must exist until now."""
         self.check()
+        # A rollout waits for a service that has lost its machine.
+        for it in (it for role, it in self.all().items() if not roles or role in roles):
+            stop = ("scale", "--replicas=0", f"statefulset/{it.name}") if self.cluster.is_kubernetes else ("service", "scale", "--detach", f"{it.name}=0")
+            with suppress(Failed, TimeoutExpired):
+                self.cluster.client(*stop, timeout=20)
         self.save({role: it for role, it in self.all().items() if roles and role not in roles})
 
     def forget(self):

@@ -10,6 +10,7 @@ import inspect
 import re
 import sys
 
+import adoption
 import agent_duties
 import bad_changes
 import boot_failures
@@ -41,6 +42,7 @@ from only_ssh import only_ssh
 from own_ssh import own_ssh
 from people import people, pipeline
 from rotation import old_backup, rotate
+from stranded import stranded_service
 from subject import ACCOUNT, Cluster, on
 from support import host_unchanged, say
 from swarm_baselines import updates_versus_script
@@ -54,6 +56,7 @@ ALL += [disasters.restore_with_data, interrupted_delete, disasters.named_survivo
 ALL += [data, releases.from_release, releases.healing_versus, sold_out, blocked_addresses, lost_overlay, own_ssh]
 ALL += [host_keys, no_secrets, in_place, kubernetes_in_place, kubernetes_by_hand, patch_releases, mesh, people, pipeline]
 ALL += [*swarm_updates.TRIALS, updates_versus_script, *swarm_care.TRIALS, *agent_duties.TRIALS, rotate, old_backup]
+ALL += [*adoption.TRIALS, stranded_service]
 # These begin with a healthy cluster, and need one without a database.
 FAILURES = [*failures.TRIALS, *swarm_failures.TRIALS, *kubernetes_failures.TRIALS, *boot_failures.TRIALS, *bad_changes.TRIALS]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL + FAILURES}

@@ -218,6 +218,10 @@ class HetznerProject(Hetzner):
         server["private_net"] = [server["private_net"][0] | {"network": it, "ip": document["private_ip"]} for it in networks]
         address = {"id": 1, "blocked": False, "dns_ptr": "", "ip": document.get("public_ip")}
         server["public_net"] |= {"ipv4": address if address["ip"] else None, "ipv6": None}
+        server["public_net"]["firewalls"] = [{"id": it["firewall"], "status": "applied"} for it in document.get("firewalls", [])]
+        for field, choices in [("server_type", CATALOG["server_types"]), ("image", CATALOG["images"])]:
+            server[field] = next((it for it in choices if document.get(field) in (it["name"], it["id"], str(it["id"]))), None)
+        server["placement_group"] = self.resources["placement_groups"].get(document.get("placement_group"))
         return server | {"location": pick(CATALOG["locations"], document.get("location", "fsn1"), "location")}
 
     @route("POST", "/v1/servers")
