@@ -3,7 +3,7 @@
 import http.client
 import json
 import socket
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from urllib.parse import urlsplit
 
 from cluster_operator import Operator, new_key
@@ -20,6 +20,11 @@ ERROR = "task: non-zero exit (1) <b>"
 class DockerHandler(Handler):
     def do_GET(self):
         self.reply(self.server.documents[urlsplit(self.path).path.rsplit("/", 1)[1]])
+
+    def handle(self):
+        # The flavor, or the manager, may be killed during a call.
+        with suppress(ConnectionError):
+            super().handle()
 
     def answer(self, body):
         if b'"Flavor.Workloads"' not in body:

@@ -1,6 +1,8 @@
 """What the managers show and report about the nodes and services of a simulated Swarm."""
 
-from lab import until
+import re
+
+from lab import TOP, until
 from layout import check
 from playwright.sync_api import expect
 from simulated_swarm import ERROR, running_swarm
@@ -40,6 +42,8 @@ def test_a_short_service_is_reported_once_and_the_heartbeat_ends_with_the_orches
         metrics = managers.client("viewer").get("/v1/metrics").text
         # Prometheus refuses anything after the last line.
         assert 'infrakit_service_running{service="app-1",kind="replicated"} 0' in metrics and metrics.endswith("# EOF\n")
+        _, rules = (TOP / "deploy/monitoring/alerts.yaml").read_text().split("- name: infrakit-cluster")
+        assert [it for it in re.findall(r"infrakit_\w+", rules) if f"# TYPE {it} " not in metrics] == []
         swarm.schedule(2)
         until("its end is reported", lambda: "resolved" in statuses("/ops"))
         assert statuses("/ops") == ["firing", "resolved"]

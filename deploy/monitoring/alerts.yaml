@@ -124,6 +124,8 @@ groups:
         annotations:
           summary: The last backup of manager {{ $labels.instance }} is two days old.
           description: Its log has the reason.
+  - name: infrakit-cluster
+    rules:
       - alert: InfraKitServiceShort
         expr: infrakit_service_running < infrakit_service_desired
         for: 5m

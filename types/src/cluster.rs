@@ -247,6 +247,15 @@ impl Cluster {
         KeyStage(self.resolved.get(KeyStage::KEY).and_then(|it| it.parse().ok()).unwrap_or_default())
     }
 
+    /// Whether the managers leave the machines as they are.
+    pub fn is_observed(&self) -> bool {
+        self.adopted.as_ref().is_some_and(|it| it.observes)
+    }
+
+    pub fn adopted_machine(&self, id: &str) -> Option<&AdoptedMachine> {
+        self.adopted.as_ref()?.machines.iter().find(|it| it.id == id)
+    }
+
     /// Whether the spec has a field that InfraKit 0.5.0 cannot read.
     pub fn has_fields_of_level_5(&self) -> bool {
         self.maintenance.is_some()

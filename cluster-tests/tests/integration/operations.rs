@@ -46,7 +46,8 @@ fn alerts_and_dashboard_ask_for_what_is_told(metrics: &str) {
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring");
     for file in ["alerts.yaml", "dashboard.json"] {
         let text = std::fs::read_to_string(deploy.join(file)).expect("it is there");
-        let asked = names(&text);
+        // These managers run no cluster. cluster-tests/web/test_workloads.py checks the last group of rules.
+        let asked = names(text.split("- name: infrakit-cluster").next().unwrap_or_default());
         assert!(asked.len() > 10, "{file} asks for something: {asked:?}");
         for name in asked {
             assert!(

@@ -1,6 +1,5 @@
 //! `Adopted`: the cluster existed before InfraKit.
 
-use super::Cluster;
 use crate::field::Field;
 
 /// As for `Provider.Hosts`.
@@ -52,16 +51,5 @@ impl AdoptedMachine {
             machine.get("User").wrong("this is not the name of an account", "use letters, digits and `-_.@`");
         }
         Self { id: text("ID"), pool: text("Pool"), user, host_key: text("HostKey") }
-    }
-}
-
-impl Cluster {
-    /// Whether the managers leave the machines as they are.
-    pub fn is_observed(&self) -> bool {
-        self.adopted.as_ref().is_some_and(|it| it.observes)
-    }
-
-    pub fn adopted_machine(&self, id: &str) -> Option<&AdoptedMachine> {
-        self.adopted.as_ref()?.machines.iter().find(|it| it.id == id)
     }
 }
