@@ -43,7 +43,8 @@ def test_a_short_service_is_reported_once_and_the_heartbeat_ends_with_the_orches
         # Prometheus refuses anything after the last line.
         assert 'infrakit_service_running{service="app-1",kind="replicated"} 0' in metrics and metrics.endswith("# EOF\n")
         _, rules = (TOP / "deploy/monitoring/alerts.yaml").read_text().split("- name: infrakit-cluster")
-        assert [it for it in re.findall(r"infrakit_\w+", rules) if f"# TYPE {it} " not in metrics] == []
+        # These machines have no agent. The trial `adopt` checks the metric of the disks.
+        assert {it for it in re.findall(r"infrakit_\w+", rules) if f"# TYPE {it} " not in metrics} == {"infrakit_node_disk_used_ratio"}
         swarm.schedule(2)
         until("its end is reported", lambda: "resolved" in statuses("/ops"))
         assert statuses("/ops") == ["firing", "resolved"]

@@ -153,6 +153,10 @@ def check_observes(cluster):
     database = cluster.databases[ORDERS].name
     check(nodes.count('"Ready"') == cluster.managers + cluster.workers and database in services, f"the view is {nodes} {services}")
     until("`get nodes` shows the volume", lambda: database in cluster.infrakit("get", "nodes"), 60)
+    token = cluster.query("token", "create", "--role=viewer")["token"]
+    urls = " ".join(f"https://{it['private']}:7701/v1/metrics" for it in cluster.servers(CONTROL_PLANE))
+    scrape = f"curl -sSk --noproxy '*' -H 'Authorization: Bearer {token}' {urls}"
+    until("a worker can scrape the disks", lambda: "infrakit_node_disk_used_ratio{" in on(cluster.servers(POOL)[0], scrape), 60)
     LAPTOP.show("infrakit", "--host", cluster.name, "get", "nodes")
     LAPTOP.show("infrakit", "--host", cluster.name, "doctor")
     check("only observed" in cluster.infrakit("resume", cluster.group(POOL), codes=range(99)), "a resume has ended the observation")
