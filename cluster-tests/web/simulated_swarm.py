@@ -64,7 +64,6 @@ def template(name):
 
 class SimulatedSwarm(StandIn):
     handler = DockerHandler
-    interfaces = (*StandIn.interfaces, "Workloads/0.1.0")
 
     def __init__(self):
         super().__init__()

@@ -35,7 +35,7 @@ class Handler(BaseHTTPRequestHandler):
 class StandIn(ThreadingHTTPServer):
     request_queue_size = 128
     handler = Handler
-    interfaces = ("Instance/0.6.1", "Start/0.1.0", "Flavor/0.1.1", "Scopes/0.1.0", "Balancer/0.1.0")
+    interfaces = ("Instance/0.6.1", "Start/0.1.0", "Flavor/0.1.1", "Scopes/0.1.0", "Balancer/0.1.0", "Workloads/0.1.0")
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), self.handler)
@@ -79,6 +79,8 @@ class StandIn(ThreadingHTTPServer):
                 return {"Spec": params["Spec"]}
             case "Flavor.Healthy":
                 return {"Health": 1}
+            case "Flavor.Workloads":
+                return {"Template": {}, "Nodes": [], "Pending": [], "Services": []}
             case "Flavor.Scopes":
                 return {"Scopes": [{"Name": f"{NAME}.scope", "Summary": {}}]}
             case "Flavor.Review":
